@@ -34,8 +34,14 @@ async fn pass(client: Client) -> Result<i64> {
 pub(crate) async fn run(endpoint: &str) -> Result<usize> {
     let client = Client::new(Config::at([endpoint]))?;
     client.put(put(BARRIER, "")).await?;
-    let workers: Vec<_> = (0..WORKERS).map(|_| tokio::spawn(pass(client.clone()))).collect();
-    let lifted = client.delete(delete(BARRIER)).await?.header.map_or(0, |header| header.revision);
+    let workers: Vec<_> = (0..WORKERS)
+        .map(|_| tokio::spawn(pass(client.clone())))
+        .collect();
+    let lifted = client
+        .delete(delete(BARRIER))
+        .await?
+        .header
+        .map_or(0, |header| header.revision);
     let mut passed = 0;
     for worker in workers {
         passed += usize::from(worker.await?? >= lifted);
@@ -45,7 +51,12 @@ pub(crate) async fn run(endpoint: &str) -> Result<usize> {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let endpoint = std::env::args().nth(1).unwrap_or("127.0.0.1:2379".to_owned());
-    println!("{} of {WORKERS} workers passed when the barrier was lifted", run(&endpoint).await?);
+    let endpoint = std::env::args()
+        .nth(1)
+        .unwrap_or("127.0.0.1:2379".to_owned());
+    println!(
+        "{} of {WORKERS} workers passed when the barrier was lifted",
+        run(&endpoint).await?
+    );
     Ok(())
 }

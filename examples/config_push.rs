@@ -1,4 +1,5 @@
-//! A configuration that is released by one and followed by many. A service takes what it can use, and keeps the rest as it was.
+//! A configuration that is released by one and followed by many. A service takes what it can use,
+//! and keeps the rest as it was.
 //!
 //! `cargo run --example config_push -- http://127.0.0.1:2379`
 
@@ -11,17 +12,27 @@ use tokio::sync::mpsc;
 const SET: &str = "example/test";
 
 async fn release(q: &Quorate, changes: Value) -> Result<()> {
-    q.request(Request::post(format!("/v1/configs/{SET}/releases")), json!({ "changes": changes })).await?;
+    q.request(
+        Request::post(format!("/v1/configs/{SET}/releases")),
+        json!({ "changes": changes }),
+    )
+    .await?;
     Ok(())
 }
 
 /// Returns the sizes that the service had, one after the other.
 pub(crate) async fn run(endpoint: &str) -> Result<Vec<u64>> {
-    let q = Quorate::with(Options { endpoints: vec![endpoint.to_owned()], ..Options::default() })?;
+    let q = Quorate::with(Options {
+        endpoints: vec![endpoint.to_owned()],
+        ..Options::default()
+    })?;
     release(&q, json!({"size": 5})).await?;
     let (resized, mut sizes) = mpsc::channel(8);
     let apply = move |values: &Value| {
-        let size = values["size"].as_u64().filter(|size| *size > 0).ok_or("the size is a number above 0")?;
+        let size = values["size"]
+            .as_u64()
+            .filter(|size| *size > 0)
+            .ok_or("the size is a number above 0")?;
         Ok(resized.try_send(size)?)
     };
     let _settings = q.config(SET, apply).await?;
@@ -29,14 +40,21 @@ pub(crate) async fn run(endpoint: &str) -> Result<Vec<u64>> {
     release(&q, json!({"size": 6})).await?;
     let mut seen = Vec::new();
     while seen.last() != Some(&6) {
-        seen.push(sizes.recv().await.context("the configuration is followed no more")?);
+        seen.push(
+            sizes
+                .recv()
+                .await
+                .context("the configuration is followed no more")?,
+        );
     }
     Ok(seen)
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let endpoint = std::env::args().nth(1).unwrap_or("http://127.0.0.1:2379".to_owned());
+    let endpoint = std::env::args()
+        .nth(1)
+        .unwrap_or("http://127.0.0.1:2379".to_owned());
     println!("the sizes were {:?}", run(&endpoint).await?);
     Ok(())
 }

@@ -9,7 +9,10 @@ use client::{Options, Quorate};
 async fn lead(q: Quorate, name: &'static str) -> Result<(String, i64)> {
     let held = q.elect("example", name).await?;
     // This work is dropped if another candidate could lead.
-    let seen = held.run(q.leader("example")).await??.context("nobody leads")?;
+    let seen = held
+        .run(q.leader("example"))
+        .await??
+        .context("nobody leads")?;
     let token = held.token;
     held.release().await?;
     Ok((seen.value, token))
@@ -19,7 +22,11 @@ async fn lead(q: Quorate, name: &'static str) -> Result<(String, i64)> {
 pub(crate) async fn run(endpoint: &str) -> Result<Vec<String>> {
     let mut candidates = Vec::new();
     for name in ["anna", "bert"] {
-        let options = Options { endpoints: vec![endpoint.to_owned()], name: name.to_owned(), ..Options::default() };
+        let options = Options {
+            endpoints: vec![endpoint.to_owned()],
+            name: name.to_owned(),
+            ..Options::default()
+        };
         candidates.push(tokio::spawn(lead(Quorate::with(options)?, name)));
     }
     let mut led = Vec::new();
@@ -32,7 +39,12 @@ pub(crate) async fn run(endpoint: &str) -> Result<Vec<String>> {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let endpoint = std::env::args().nth(1).unwrap_or("http://127.0.0.1:2379".to_owned());
-    println!("led, one after the other: {}", run(&endpoint).await?.join(", "));
+    let endpoint = std::env::args()
+        .nth(1)
+        .unwrap_or("http://127.0.0.1:2379".to_owned());
+    println!(
+        "led, one after the other: {}",
+        run(&endpoint).await?.join(", ")
+    );
     Ok(())
 }

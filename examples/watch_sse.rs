@@ -12,8 +12,9 @@ use tokio::net::TcpStream;
 pub(crate) async fn run(endpoint: &str) -> Result<String> {
     let address = endpoint.trim_start_matches("http://");
     let mut stream = TcpStream::connect(address).await?;
-    let request =
-        format!("GET /v1/watch?prefix=/example/sse HTTP/1.1\r\nHost: {address}\r\nAccept: text/event-stream\r\n\r\n");
+    let request = format!(
+        "GET /v1/watch?prefix=/example/sse HTTP/1.1\r\nHost: {address}\r\nAccept: text/event-stream\r\n\r\n"
+    );
     stream.write_all(request.as_bytes()).await?;
     let mut lines = BufReader::new(stream).lines();
     let status = lines.next_line().await?.context("no answer")?;
@@ -37,7 +38,9 @@ pub(crate) async fn run(endpoint: &str) -> Result<String> {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let endpoint = std::env::args().nth(1).unwrap_or("127.0.0.1:2379".to_owned());
+    let endpoint = std::env::args()
+        .nth(1)
+        .unwrap_or("127.0.0.1:2379".to_owned());
     println!("{}", run(&endpoint).await?);
     Ok(())
 }

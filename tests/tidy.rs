@@ -1,5 +1,5 @@
-//! Checks the structure of the code: dependencies between crates, the crates that may use a library, import cycles, and the size of folders and
-//! files.
+//! Checks the structure of the code: dependencies between crates, the crates that may use a
+//! library, import cycles, and the size of folders and files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -11,7 +11,8 @@ use imports::Imports;
 #[path = "tidy/imports.rs"]
 mod imports;
 
-/// The crates that each crate may use, floor by floor. ARCHITECTURE.md explains them. Crates that can be published also have the prefix `quorate-`.
+/// The crates that each crate may use, floor by floor. ARCHITECTURE.md explains them. Crates that
+/// can be published also have the prefix `quorate-`.
 const ARROWS: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("model", &[]),
@@ -32,28 +33,92 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("recipes", &["model"]),
     ("state", &["model", "recipes", "reclaim"]),
     ("watch", &["model"]),
-    ("consensus", &["model", "wal", "state", "transport", "proto"]),
-    ("node", &["reclaim", "jwt", "model", "recipes", "state", "watch", "consensus", "transport", "bolt"]),
-    ("api", &["proto", "model", "tls", "cork", "issuers", "recipes", "node"]),
-    ("rest", &["schema", "annotations", "issuers", "model", "recipes", "node", "api"]),
+    (
+        "consensus",
+        &["model", "wal", "state", "transport", "proto"],
+    ),
+    (
+        "node",
+        &[
+            "reclaim",
+            "jwt",
+            "model",
+            "recipes",
+            "state",
+            "watch",
+            "consensus",
+            "transport",
+            "bolt",
+        ],
+    ),
+    (
+        "api",
+        &[
+            "proto", "model", "tls", "cork", "issuers", "recipes", "node",
+        ],
+    ),
+    (
+        "rest",
+        &[
+            "schema",
+            "annotations",
+            "issuers",
+            "model",
+            "recipes",
+            "node",
+            "api",
+        ],
+    ),
     ("etcd-client", &["proto", "tls"]),
     ("client", &["etcd-client"]),
     ("ctl", &["client", "etcd-client", "srv"]),
-    ("quorate", &["model", "tls", "srv", "schema", "allocator", "wal", "node", "api", "rest", "ctl"]),
-    ("bench", &["proto", "client", "etcd-client", "cork", "allocator"]),
+    (
+        "quorate",
+        &[
+            "model",
+            "tls",
+            "srv",
+            "schema",
+            "allocator",
+            "wal",
+            "node",
+            "api",
+            "rest",
+            "ctl",
+        ],
+    ),
+    (
+        "bench",
+        &["proto", "client", "etcd-client", "cork", "allocator"],
+    ),
     ("fuzz", &[]),
     ("sim", &[]),
 ];
 
-/// Libraries that only these crates may use. If only one place uses a library, it can be replaced there.
+/// Libraries that only these crates may use. If only one place uses a library, it can be replaced
+/// there.
 const NAMED_ONLY_BY: &[(&str, &[&str])] = &[
     ("openraft", &["consensus"]),
     ("fjall", &["state"]),
     ("lsm-tree", &["state"]),
     ("axum", &["api", "rest"]),
     ("opentelemetry", &["api"]),
-    ("tonic", &["proto", "transport", "api", "etcd-client", "bench"]),
-    ("rustix", &["reclaim", "wal", "transport", "etcd-client", "ctl", "quorate", "bench"]),
+    (
+        "tonic",
+        &["proto", "transport", "api", "etcd-client", "bench"],
+    ),
+    (
+        "rustix",
+        &[
+            "reclaim",
+            "wal",
+            "transport",
+            "etcd-client",
+            "ctl",
+            "quorate",
+            "bench",
+        ],
+    ),
     ("tokio-rustls", &["tls"]),
     ("rcgen", &["tls"]),
     ("simple-dns", &["srv"]),
@@ -79,7 +144,13 @@ fn root() -> &'static Path {
 
 fn metadata() -> Value {
     let output = std::process::Command::new(env!("CARGO"))
-        .args(["metadata", "--no-deps", "--offline", "--format-version", "1"])
+        .args([
+            "metadata",
+            "--no-deps",
+            "--offline",
+            "--format-version",
+            "1",
+        ])
         .current_dir(root())
         .output()
         .expect("cargo metadata runs");
@@ -87,17 +158,28 @@ fn metadata() -> Value {
 }
 
 fn packages() -> Vec<Value> {
-    metadata()["packages"].as_array().expect("a list of packages").clone()
+    metadata()["packages"]
+        .as_array()
+        .expect("a list of packages")
+        .clone()
 }
 
-/// Returns the dependencies without those of tests: crate, its dependency, and whether that is a crate of ours.
+/// Returns the dependencies without those of tests: crate, its dependency, and whether that is a
+/// crate of ours.
 fn dependencies() -> Vec<(String, String, bool)> {
     let text = |value: &Value| short(value.as_str().expect("a string")).to_owned();
     let mut all = Vec::new();
     for package in packages() {
-        for dependency in package["dependencies"].as_array().expect("a list of dependencies") {
+        for dependency in package["dependencies"]
+            .as_array()
+            .expect("a list of dependencies")
+        {
             if dependency["kind"].is_null() {
-                all.push((text(&package["name"]), text(&dependency["name"]), !dependency["path"].is_null()));
+                all.push((
+                    text(&package["name"]),
+                    text(&dependency["name"]),
+                    !dependency["path"].is_null(),
+                ));
             }
         }
     }
@@ -110,17 +192,25 @@ fn short(package: &str) -> &str {
 
 #[test]
 fn arrows_point_down() {
-    let allowed: BTreeMap<&str, BTreeSet<&str>> =
-        ARROWS.iter().map(|(from, to)| (*from, to.iter().copied().collect())).collect();
+    let allowed: BTreeMap<&str, BTreeSet<&str>> = ARROWS
+        .iter()
+        .map(|(from, to)| (*from, to.iter().copied().collect()))
+        .collect();
     let mut wrong = Vec::new();
     for package in packages() {
         let name = short(package["name"].as_str().expect("a name"));
         if !allowed.contains_key(name) {
-            wrong.push(format!("crate {name} is on no floor: add it to ARROWS and ARCHITECTURE.md"));
+            wrong.push(format!(
+                "crate {name} is on no floor: add it to ARROWS and ARCHITECTURE.md"
+            ));
         }
     }
     for (from, to, ours) in dependencies() {
-        if ours && !allowed.get(from.as_str()).is_some_and(|allowed| allowed.contains(to.as_str())) {
+        if ours
+            && !allowed
+                .get(from.as_str())
+                .is_some_and(|allowed| allowed.contains(to.as_str()))
+        {
             wrong.push(format!("{from} -> {to} is not an allowed arrow"));
         }
     }
@@ -132,9 +222,18 @@ fn arrows_point_down() {
 fn every_crate_is_a_default_member() {
     let metadata = metadata();
     let names = |list: &str| -> BTreeSet<String> {
-        metadata[list].as_array().expect("a list of members").iter().map(ToString::to_string).collect()
+        metadata[list]
+            .as_array()
+            .expect("a list of members")
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     };
-    assert_eq!(names("workspace_default_members"), names("workspace_members"), "default-members in Cargo.toml");
+    assert_eq!(
+        names("workspace_default_members"),
+        names("workspace_members"),
+        "default-members in Cargo.toml"
+    );
 }
 
 #[test]
@@ -148,7 +247,9 @@ fn libraries_are_named_where_they_belong() {
             }
         }
         if to == "tokio" && WITHOUT_TOKIO.contains(&from.as_str()) {
-            wrong.push(format!("{from} names tokio, but has no clock, thread or task of its own"));
+            wrong.push(format!(
+                "{from} names tokio, but has no clock, thread or task of its own"
+            ));
         }
     }
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
@@ -158,9 +259,20 @@ fn libraries_are_named_where_they_belong() {
 fn crates_have_no_large_import_circles_and_folders() {
     let mut wrong = Vec::new();
     for (name, root) in crate_roots() {
-        let files: Vec<PathBuf> = files_of_crate(&root).into_iter().filter(|path| !is_test(path)).collect();
-        for circle in Imports::of(&root, &files).circles().iter().filter(|circle| circle.len() > CIRCLE_MAX) {
-            wrong.push(format!("{name}: {} files import each other: {}", circle.len(), circle.join(" ")));
+        let files: Vec<PathBuf> = files_of_crate(&root)
+            .into_iter()
+            .filter(|path| !is_test(path))
+            .collect();
+        for circle in Imports::of(&root, &files)
+            .circles()
+            .iter()
+            .filter(|circle| circle.len() > CIRCLE_MAX)
+        {
+            wrong.push(format!(
+                "{name}: {} files import each other: {}",
+                circle.len(),
+                circle.join(" ")
+            ));
         }
         let folders: Vec<_> = files.iter().filter_map(|path| path.parent()).collect();
         for folder in BTreeSet::from_iter(&folders) {
@@ -177,19 +289,28 @@ fn crates_have_no_large_import_circles_and_folders() {
 fn crate_roots() -> BTreeMap<String, PathBuf> {
     let root = |package: &Value| {
         let targets = package["targets"].as_array().expect("a list of targets");
-        let target = targets.iter().find(|target| ["lib", "bin"].iter().any(|kind| target["kind"][0] == *kind))?;
+        let target = targets
+            .iter()
+            .find(|target| ["lib", "bin"].iter().any(|kind| target["kind"][0] == *kind))?;
         let file = Path::new(target["src_path"].as_str().expect("a path"));
-        Some((package["name"].as_str().expect("a name").to_owned(), file.parent().expect("a folder").to_owned()))
+        Some((
+            package["name"].as_str().expect("a name").to_owned(),
+            file.parent().expect("a folder").to_owned(),
+        ))
     };
     packages().iter().filter_map(root).collect()
 }
 
 /// Returns the Rust files below `folder`, without those of other crates.
 fn files_of_crate(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("a directory entry").path());
+    let entries = std::fs::read_dir(folder)
+        .expect("a folder")
+        .map(|entry| entry.expect("a directory entry").path());
     let (folders, mut files): (Vec<_>, Vec<_>) = entries.partition(|path| path.is_dir());
     files.retain(|path| path.extension().is_some_and(|extension| extension == "rs"));
-    let inner = folders.iter().filter(|folder| !folder.join("Cargo.toml").exists() && !folder.ends_with("generated"));
+    let inner = folders
+        .iter()
+        .filter(|folder| !folder.join("Cargo.toml").exists() && !folder.ends_with("generated"));
     files.extend(inner.flat_map(|folder| files_of_crate(folder)));
     files
 }
@@ -197,14 +318,22 @@ fn files_of_crate(folder: &Path) -> Vec<PathBuf> {
 #[test]
 fn files_introduce_themselves_and_stay_short() {
     let mut wrong = Vec::new();
-    for folder in ["src", "recipes", "proto", "bench", "fuzz", "tests", "examples"] {
+    for folder in [
+        "src", "recipes", "proto", "bench", "fuzz", "tests", "examples",
+    ] {
         for path in rust_files(&root().join(folder)) {
             let text = std::fs::read_to_string(&path).expect("a readable source file");
-            if path.parent().is_some_and(|parent| parent.ends_with("generated")) {
+            if path
+                .parent()
+                .is_some_and(|parent| parent.ends_with("generated"))
+            {
                 continue;
             }
             if !text.starts_with("//!") {
-                wrong.push(format!("{}: the first line must be a //! header", path.display()));
+                wrong.push(format!(
+                    "{}: the first line must be a //! header",
+                    path.display()
+                ));
             }
             if !is_test(&path) && text.lines().count() > LINES_MAX {
                 wrong.push(format!("{}: more than {LINES_MAX} lines", path.display()));
@@ -214,16 +343,29 @@ fn files_introduce_themselves_and_stay_short() {
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 
-/// With a clock or random numbers, members would compute different states from the same log. Clippy forbids the calls. This test also forbids the
-/// names of the types.
+/// With a clock or random numbers, members would compute different states from the same log. Clippy
+/// forbids the calls. This test also forbids the names of the types.
 #[test]
 fn the_state_machine_uses_no_clock_and_no_random_numbers() {
     let mut wrong = Vec::new();
     for folder in ["recipes", "src/state", "src/model"] {
-        for path in rust_files(&root().join(folder)).into_iter().filter(|path| !is_test(path)) {
+        for path in rust_files(&root().join(folder))
+            .into_iter()
+            .filter(|path| !is_test(path))
+        {
             let text = std::fs::read_to_string(&path).expect("a readable source file");
-            let words: BTreeSet<&str> = text.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
-            for word in ["SystemTime", "Instant", "OffsetDateTime", "RandomState", "HashMap", "HashSet", "rand"] {
+            let words: BTreeSet<&str> = text
+                .split(|c: char| !c.is_alphanumeric() && c != '_')
+                .collect();
+            for word in [
+                "SystemTime",
+                "Instant",
+                "OffsetDateTime",
+                "RandomState",
+                "HashMap",
+                "HashSet",
+                "rand",
+            ] {
                 if words.contains(word) {
                     wrong.push(format!("{} names {word}", path.display()));
                 }
@@ -237,11 +379,21 @@ fn the_state_machine_uses_no_clock_and_no_random_numbers() {
 fn the_table_of_floors_is_in_the_architecture_document() {
     let text = std::fs::read_to_string(root().join("ARCHITECTURE.md")).expect("ARCHITECTURE.md");
     for (from, to) in ARROWS {
-        let row = text.lines().find(|line| line.starts_with(&format!("| `{from}` |")));
+        let row = text
+            .lines()
+            .find(|line| line.starts_with(&format!("| `{from}` |")));
         let row = row.unwrap_or_else(|| panic!("ARCHITECTURE.md has no row for `{from}`"));
-        let named: BTreeSet<&str> =
-            row.split('`').skip(3).step_by(2).filter(|n| ARROWS.iter().any(|(a, _)| a == n)).collect();
-        assert_eq!(named, to.iter().copied().collect(), "the row of `{from}` in ARCHITECTURE.md");
+        let named: BTreeSet<&str> = row
+            .split('`')
+            .skip(3)
+            .step_by(2)
+            .filter(|n| ARROWS.iter().any(|(a, _)| a == n))
+            .collect();
+        assert_eq!(
+            named,
+            to.iter().copied().collect(),
+            "the row of `{from}` in ARCHITECTURE.md"
+        );
     }
 }
 
@@ -249,11 +401,18 @@ fn the_table_of_floors_is_in_the_architecture_document() {
 #[test]
 fn the_paths_of_the_architecture_document_exist() {
     let text = std::fs::read_to_string(root().join("ARCHITECTURE.md")).expect("ARCHITECTURE.md");
-    let paths: Vec<&str> =
-        text.split('`').skip(1).step_by(2).filter(|word| word.contains('/') && !word.contains(['{', ' '])).collect();
+    let paths: Vec<&str> = text
+        .split('`')
+        .skip(1)
+        .step_by(2)
+        .filter(|word| word.contains('/') && !word.contains(['{', ' ']))
+        .collect();
     assert!(paths.len() > 50, "{paths:?}");
     let is_missing = |path: &&str| {
-        !path.starts_with('/') && !["", "src"].iter().any(|folder| root().join(folder).join(path).exists())
+        !path.starts_with('/')
+            && !["", "src"]
+                .iter()
+                .any(|folder| root().join(folder).join(path).exists())
     };
     let missing: Vec<_> = paths.into_iter().filter(is_missing).collect();
     assert!(missing.is_empty(), "{missing:?}");
@@ -273,16 +432,32 @@ fn names_use_the_words_of_the_architecture_document() {
     assert!(replaced.contains("wish"), "{replaced:?}");
     let mut wrong = Vec::new();
     for folder in ["src", "recipes"] {
-        for path in rust_files(&root().join(folder)).into_iter().filter(|path| !is_test(path)) {
+        for path in rust_files(&root().join(folder))
+            .into_iter()
+            .filter(|path| !is_test(path))
+        {
             let source = std::fs::read_to_string(&path).expect("a readable source file");
             let types = source.lines().filter_map(|line| {
-                let (before, name) = ["struct ", "enum ", "trait "].iter().find_map(|kind| line.split_once(kind))?;
-                let is_declared = before.trim().is_empty() || before.trim_start().starts_with("pub");
-                is_declared.then(|| name.split(|c: char| !c.is_alphanumeric()).next().unwrap_or(name))
+                let (before, name) = ["struct ", "enum ", "trait "]
+                    .iter()
+                    .find_map(|kind| line.split_once(kind))?;
+                let is_declared =
+                    before.trim().is_empty() || before.trim_start().starts_with("pub");
+                is_declared.then(|| {
+                    name.split(|c: char| !c.is_alphanumeric())
+                        .next()
+                        .unwrap_or(name)
+                })
             });
-            let file = path.file_stem().and_then(|stem| stem.to_str()).expect("a name");
+            let file = path
+                .file_stem()
+                .and_then(|stem| stem.to_str())
+                .expect("a name");
             for name in types.chain([file]) {
-                if words_of(name).iter().any(|word| replaced.contains(word.as_str())) {
+                if words_of(name)
+                    .iter()
+                    .any(|word| replaced.contains(word.as_str()))
+                {
                     wrong.push(format!("{}: {name}", path.display()));
                 }
             }
@@ -293,33 +468,58 @@ fn names_use_the_words_of_the_architecture_document() {
 
 /// Returns the words of a name in snake case or camel case.
 fn words_of(name: &str) -> Vec<String> {
-    let spaced: String = name.chars().flat_map(|c| if c.is_uppercase() { vec!['_', c] } else { vec![c] }).collect();
-    spaced.to_lowercase().split('_').filter(|word| !word.is_empty()).map(ToOwned::to_owned).collect()
+    let spaced: String = name
+        .chars()
+        .flat_map(|c| {
+            if c.is_uppercase() {
+                vec!['_', c]
+            } else {
+                vec![c]
+            }
+        })
+        .collect();
+    spaced
+        .to_lowercase()
+        .split('_')
+        .filter(|word| !word.is_empty())
+        .map(ToOwned::to_owned)
+        .collect()
 }
 
-/// The profile `dist` inherits the levels of single crates from `release`. Only a level for the same crate replaces them.
+/// The profile `dist` inherits the levels of single crates from `release`. Only a level for the
+/// same crate replaces them.
 #[test]
 fn dist_optimises_every_crate_that_release_does_not() {
     let text = std::fs::read_to_string(root().join("Cargo.toml")).expect("Cargo.toml");
     let levels = |profile: &str| -> Vec<(String, String)> {
-        let (_, rest) = text.split_once(&format!("[profile.{profile}.package]\n")).expect("a table of crates");
+        let (_, rest) = text
+            .split_once(&format!("[profile.{profile}.package]\n"))
+            .expect("a table of crates");
         let lines = rest.lines().take_while(|line| !line.starts_with('['));
         let levels = lines.filter_map(|line| line.split_once(".opt-level = "));
-        levels.map(|(name, level)| (name.to_owned(), level.to_owned())).collect()
+        levels
+            .map(|(name, level)| (name.to_owned(), level.to_owned()))
+            .collect()
     };
     let release = levels("release");
     assert!(!release.is_empty());
-    let optimised: Vec<_> = release.into_iter().map(|(name, _)| (name, "3".to_owned())).collect();
+    let optimised: Vec<_> = release
+        .into_iter()
+        .map(|(name, _)| (name, "3".to_owned()))
+        .collect();
     assert_eq!(levels("dist"), optimised);
 }
 
 fn is_test(path: &Path) -> bool {
-    path.components().any(|part| part.as_os_str() == "tests") || path.to_string_lossy().ends_with("tests.rs")
+    path.components().any(|part| part.as_os_str() == "tests")
+        || path.to_string_lossy().ends_with("tests.rs")
 }
 
 fn rust_files(folder: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
-    let Ok(entries) = std::fs::read_dir(folder) else { return files };
+    let Ok(entries) = std::fs::read_dir(folder) else {
+        return files;
+    };
     for entry in entries {
         let path = entry.expect("a directory entry").path();
         if path.is_dir() {
@@ -335,12 +535,28 @@ fn rust_files(folder: &Path) -> Vec<PathBuf> {
 fn client_packages_have_the_version_of_the_server() {
     let version = env!("CARGO_PKG_VERSION");
     for (file, line) in [
-        ("sdk/python/pyproject.toml", format!("\nversion = \"{version}\"\n")),
-        ("sdk/typescript/package.json", format!("\n  \"version\": \"{version}\",\n")),
-        ("sdk/java/pom.xml", format!("\n  <version>{version}</version>\n")),
-        ("sdk/java/shedlock/pom.xml", format!("\n  <version>{version}</version>\n")),
+        (
+            "sdk/python/pyproject.toml",
+            format!("\nversion = \"{version}\"\n"),
+        ),
+        (
+            "sdk/typescript/package.json",
+            format!("\n  \"version\": \"{version}\",\n"),
+        ),
+        (
+            "sdk/java/pom.xml",
+            format!("\n  <version>{version}</version>\n"),
+        ),
+        (
+            "sdk/java/shedlock/pom.xml",
+            format!("\n  <version>{version}</version>\n"),
+        ),
     ] {
-        let text = std::fs::read_to_string(root().join(file)).expect("the package has a description");
-        assert!(text.contains(&line), "{file} has another version than {version}");
+        let text =
+            std::fs::read_to_string(root().join(file)).expect("the package has a description");
+        assert!(
+            text.contains(&line),
+            "{file} has another version than {version}"
+        );
     }
 }

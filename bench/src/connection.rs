@@ -1,6 +1,8 @@
-//! Connections to a server: HTTP/2 for the gRPC clients of `proto` (`streams.rs`), HTTP/1.1 and HTTP/2 for the REST API.
+//! Connections to a server: HTTP/2 for the gRPC clients of `proto` (`streams.rs`), HTTP/1.1 and
+//! HTTP/2 for the REST API.
 //!
-//! All servers are measured through the same code, with Nagle's algorithm off. A broken connection is not opened again.
+//! All servers are measured through the same code, with Nagle's algorithm off. A broken connection
+//! is not opened again.
 
 use std::net::SocketAddr;
 use std::task::{Context, Poll};
@@ -24,7 +26,8 @@ use tower_service::Service;
 use crate::sample::Failure;
 use crate::streams::Streams;
 
-/// Receive window of a stream and of a connection. It is so large that flow control never delays a range of 100 keys, or events for 1,000 watchers.
+/// Receive window of a stream and of a connection. It is so large that flow control never delays a
+/// range of 100 keys, or events for 1,000 watchers.
 const WINDOW_BYTES: u32 = 4 << 20;
 
 /// An HTTP/2 connection for gRPC. Clones share it.
@@ -41,7 +44,10 @@ impl Connection {
     /// # Errors
     /// Nothing listens there, or it does not speak HTTP/2.
     pub(crate) async fn open(address: SocketAddr) -> Result<Self, Failure> {
-        Ok(Self { streams: Streams::open(connect(address).await?, WINDOW_BYTES).await?, token: None })
+        Ok(Self {
+            streams: Streams::open(connect(address).await?, WINDOW_BYTES).await?,
+            token: None,
+        })
     }
 }
 
@@ -80,7 +86,9 @@ impl Connections {
     /// # Errors
     /// As [`Connection::open`].
     pub(crate) async fn open(addresses: &[SocketAddr], count: usize) -> Result<Self, Failure> {
-        let first = addresses.first().ok_or_else(|| Failure::broken("no address"))?;
+        let first = addresses
+            .first()
+            .ok_or_else(|| Failure::broken("no address"))?;
         // Servers only use the path.
         let origin = Uri::builder()
             .scheme("http")
@@ -130,9 +138,16 @@ impl Connections {
     /// # Errors
     /// `token` has characters that a header cannot contain.
     pub(crate) fn with_token(&self, token: &str) -> Result<Self, Failure> {
-        let token = HeaderValue::from_str(token).map_err(|error| Failure::broken(error.to_string()))?;
-        let all = self.all.iter().map(|connection| Connection { token: Some(token.clone()), ..connection.clone() });
-        Ok(Self { all: all.collect(), origin: self.origin.clone() })
+        let token =
+            HeaderValue::from_str(token).map_err(|error| Failure::broken(error.to_string()))?;
+        let all = self.all.iter().map(|connection| Connection {
+            token: Some(token.clone()),
+            ..connection.clone()
+        });
+        Ok(Self {
+            all: all.collect(),
+            origin: self.origin.clone(),
+        })
     }
 
     /// A maintenance client for the client with this number.
@@ -159,7 +174,10 @@ impl Rest {
     pub(crate) async fn open(address: SocketAddr) -> Result<Self, Failure> {
         let (sender, connection) = http1::handshake(TokioIo::new(connect(address).await?)).await?;
         tokio::spawn(async move { connection.await.unwrap_or(()) });
-        Ok(Self { sender, host: address.to_string() })
+        Ok(Self {
+            sender,
+            host: address.to_string(),
+        })
     }
 
     /// Sends a request with a JSON body (empty: none), and reads the whole answer.
@@ -173,14 +191,19 @@ impl Rest {
         if_match: Option<&str>,
         body: Bytes,
     ) -> Result<(StatusCode, Bytes), Failure> {
-        let mut request = Request::builder().method(method).uri(path).header(header::HOST, &self.host);
+        let mut request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(header::HOST, &self.host);
         if !body.is_empty() {
             request = request.header(header::CONTENT_TYPE, "application/json");
         }
         if let Some(tag) = if_match {
             request = request.header(header::IF_MATCH, tag);
         }
-        let request = request.body(Full::new(body)).map_err(|error| Failure::broken(error.to_string()))?;
+        let request = request
+            .body(Full::new(body))
+            .map_err(|error| Failure::broken(error.to_string()))?;
         self.sender.ready().await?;
         let response = self.sender.send_request(request).await?;
         let status = response.status();
@@ -207,19 +230,31 @@ impl RestStreams {
             .handshake(TokioIo::new(connect(address).await?))
             .await?;
         tokio::spawn(async move { connection.await.unwrap_or(()) });
-        Ok(Self { sender, origin: format!("http://{address}") })
+        Ok(Self {
+            sender,
+            origin: format!("http://{address}"),
+        })
     }
 
     /// Sends a request with a JSON body (empty: none). The caller reads the body of the answer.
     ///
     /// # Errors
     /// The connection fails, or `path` is invalid.
-    pub(crate) async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<Response<Incoming>, Failure> {
-        let mut request = Request::builder().method(method).uri(format!("{}{path}", self.origin));
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Response<Incoming>, Failure> {
+        let mut request = Request::builder()
+            .method(method)
+            .uri(format!("{}{path}", self.origin));
         if !body.is_empty() {
             request = request.header(header::CONTENT_TYPE, "application/json");
         }
-        let request = request.body(Full::new(body)).map_err(|error| Failure::broken(error.to_string()))?;
+        let request = request
+            .body(Full::new(body))
+            .map_err(|error| Failure::broken(error.to_string()))?;
         let mut sender = self.sender.clone();
         sender.ready().await?;
         Ok(sender.send_request(request).await?)
@@ -229,7 +264,12 @@ impl RestStreams {
     ///
     /// # Errors
     /// As [`RestStreams::send`].
-    pub(crate) async fn call(&self, method: Method, path: &str, body: Bytes) -> Result<(StatusCode, Bytes), Failure> {
+    pub(crate) async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<(StatusCode, Bytes), Failure> {
         let response = self.send(method, path, body).await?;
         let status = response.status();
         Ok((status, response.into_body().collect().await?.to_bytes()))

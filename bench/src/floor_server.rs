@@ -1,7 +1,9 @@
-//! The floor: a gRPC server that stores nothing. It is the baseline for the other servers, because it only has the costs that none of them can avoid.
+//! The floor: a gRPC server that stores nothing. It is the baseline for the other servers, because
+//! it only has the costs that none of them can avoid.
 //!
-//! In [`Mode::Fsync`], it answers a put after it has written a record of the same size to a preallocated file and synced it. Many puts share one
-//! sync. In [`Mode::Null`], it answers at once. It answers a range with invented keys. It has no other methods.
+//! In [`Mode::Fsync`], it answers a put after it has written a record of the same size to a
+//! preallocated file and synced it. Many puts share one sync. In [`Mode::Null`], it answers at
+//! once. It answers a range with invented keys. It has no other methods.
 
 use std::fs::File;
 use std::io;
@@ -12,8 +14,9 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use proto::etcdserverpb::kv_server::{Kv, KvServer};
 use proto::etcdserverpb::{
-    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
-    RangeRequest, RangeResponse, RangeStreamResponse, ResponseHeader, TxnRequest, TxnResponse,
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
+    PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, ResponseHeader, TxnRequest,
+    TxnResponse,
 };
 use proto::mvccpb::KeyValue;
 use rustix::fs::FallocateFlags;
@@ -106,13 +109,22 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         Mode::Null => None,
         Mode::Fsync => Some(start_disk(&options.file)?),
     };
-    let service = KvServer::new(Floor { disk, value: vec![b'v'; VALUE_BYTES].into() });
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().worker_threads(options.workers.count()).enable_all().build()?;
-    // This is the default. It is set explicitly because Nagle's algorithm would distort all figures.
-    let server = tonic::transport::Server::builder().tcp_nodelay(true).add_service(service);
+    let service = KvServer::new(Floor {
+        disk,
+        value: vec![b'v'; VALUE_BYTES].into(),
+    });
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(options.workers.count())
+        .enable_all()
+        .build()?;
+    // This is the default. It is set explicitly because Nagle's algorithm would distort all
+    // figures.
+    let server = tonic::transport::Server::builder()
+        .tcp_nodelay(true)
+        .add_service(service);
     Ok(runtime.block_on(async move {
-        // The server runs on a worker thread and not on this one, so that one worker means one thread.
+        // The server runs on a worker thread and not on this one, so that one worker means one
+        // thread.
         tokio::spawn(server.serve(options.listen)).await
     })??)
 }
@@ -124,11 +136,13 @@ type Waiting = oneshot::Sender<i64>;
 fn start_disk(path: &Path) -> io::Result<mpsc::Sender<Waiting>> {
     let file = File::create(path)?;
     let (sender, receiver) = mpsc::channel(QUEUE_PUTS);
-    std::thread::Builder::new().name("disk".to_owned()).spawn(move || {
-        if let Err(error) = write_groups(&file, receiver) {
-            give_up(&error);
-        }
-    })?;
+    std::thread::Builder::new()
+        .name("disk".to_owned())
+        .spawn(move || {
+            if let Err(error) = write_groups(&file, receiver) {
+                give_up(&error);
+            }
+        })?;
     Ok(sender)
 }
 
@@ -142,7 +156,9 @@ fn give_up(error: &io::Error) {
 fn write_groups(file: &File, mut receiver: mpsc::Receiver<Waiting>) -> io::Result<()> {
     let records = vec![7_u8; RECORD_BYTES * GROUP_PUTS];
     let mut group = Vec::with_capacity(GROUP_PUTS);
-    let (mut revision, mut offset, mut allocated) = (1, 0, 0);
+    let mut revision = 1;
+    let mut offset = 0;
+    let mut allocated = 0;
     while receiver.blocking_recv_many(&mut group, GROUP_PUTS) > 0 {
         let bytes = RECORD_BYTES * group.len();
         let end = offset + bytes as u64;
@@ -169,7 +185,12 @@ struct Floor {
 }
 
 fn header(revision: i64) -> Option<ResponseHeader> {
-    Some(ResponseHeader { cluster_id: 1, member_id: 2, revision, raft_term: 3 })
+    Some(ResponseHeader {
+        cluster_id: 1,
+        member_id: 2,
+        revision,
+        raft_term: 3,
+    })
 }
 
 fn gone<E>(_: E) -> Status {
@@ -180,7 +201,10 @@ fn gone<E>(_: E) -> Status {
 impl Kv for Floor {
     type RangeStreamStream = tokio_stream::Empty<Result<RangeStreamResponse, Status>>;
 
-    async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
+    async fn range(
+        &self,
+        request: Request<RangeRequest>,
+    ) -> Result<Response<RangeResponse>, Status> {
         let RangeRequest { key, limit, .. } = request.into_inner();
         let pair = KeyValue {
             key,
@@ -192,7 +216,12 @@ impl Kv for Floor {
         };
         let count = limit.clamp(1, RANGE_KEYS_MAX);
         let kvs = vec![pair; usize::try_from(count).unwrap_or(1)];
-        Ok(Response::new(RangeResponse { header: header(100), kvs, more: false, count }))
+        Ok(Response::new(RangeResponse {
+            header: header(100),
+            kvs,
+            more: false,
+            count,
+        }))
     }
 
     async fn put(&self, _request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
@@ -204,14 +233,23 @@ impl Kv for Floor {
                 receiver.await.map_err(gone)?
             }
         };
-        Ok(Response::new(PutResponse { header: header(revision), prev_kv: None }))
+        Ok(Response::new(PutResponse {
+            header: header(revision),
+            prev_kv: None,
+        }))
     }
 
-    async fn range_stream(&self, _: Request<RangeRequest>) -> Result<Response<Self::RangeStreamStream>, Status> {
+    async fn range_stream(
+        &self,
+        _: Request<RangeRequest>,
+    ) -> Result<Response<Self::RangeStreamStream>, Status> {
         Err(Status::unimplemented("the floor has only put and range"))
     }
 
-    async fn delete_range(&self, _: Request<DeleteRangeRequest>) -> Result<Response<DeleteRangeResponse>, Status> {
+    async fn delete_range(
+        &self,
+        _: Request<DeleteRangeRequest>,
+    ) -> Result<Response<DeleteRangeResponse>, Status> {
         Err(Status::unimplemented("the floor has only put and range"))
     }
 
@@ -219,7 +257,10 @@ impl Kv for Floor {
         Err(Status::unimplemented("the floor has only put and range"))
     }
 
-    async fn compact(&self, _: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
+    async fn compact(
+        &self,
+        _: Request<CompactionRequest>,
+    ) -> Result<Response<CompactionResponse>, Status> {
         Err(Status::unimplemented("the floor has only put and range"))
     }
 }

@@ -1,7 +1,8 @@
 //! Keys and values of the load. They are made before the load starts.
 //!
-//! Each key and value is a slice of shared memory, so that a request needs no allocation and no copy before it is encoded. Values are random bytes,
-//! and differ between keys, so that compression has no effect. The same seed gives the same keys, values and choices for every server.
+//! Each key and value is a slice of shared memory, so that a request needs no allocation and no
+//! copy before it is encoded. Values are random bytes, and differ between keys, so that compression
+//! has no effect. The same seed gives the same keys, values and choices for every server.
 
 use bytes::{Bytes, BytesMut};
 use rand::rngs::StdRng;
@@ -14,7 +15,8 @@ const KEY_BYTES: usize = KEY_PREFIX.len() + 10;
 const KEY_PREFIX: &str = "key/";
 /// Size in bytes of the random data that all values are slices of.
 const POOL_BYTES: usize = 1 << 20;
-/// Distance between the values of neighbouring keys, in bytes. It is prime, so that the values are spread evenly over the random data.
+/// Distance between the values of neighbouring keys, in bytes. It is prime, so that the values are
+/// spread evenly over the random data.
 const VALUE_STRIDE: usize = 1_021;
 
 /// The keys of a load, with their values.
@@ -35,7 +37,12 @@ impl KeySpace {
         }
         let mut pool = vec![0; POOL_BYTES];
         StdRng::seed_from_u64(seed).fill_bytes(&mut pool);
-        Self { keys: keys.freeze(), pool: pool.into(), count, seed }
+        Self {
+            keys: keys.freeze(),
+            pool: pool.into(),
+            count,
+            seed,
+        }
     }
 
     /// Returns the number of keys.
@@ -45,7 +52,8 @@ impl KeySpace {
 
     /// Returns key `number`, which must be less than the count.
     pub(crate) fn key(&self, number: usize) -> Bytes {
-        self.keys.slice(number * KEY_BYTES..(number + 1) * KEY_BYTES)
+        self.keys
+            .slice(number * KEY_BYTES..(number + 1) * KEY_BYTES)
     }
 
     /// Returns the value of key `number`. Numbers above the count have values too.
@@ -56,7 +64,10 @@ impl KeySpace {
 
     /// Makes the source of random choices for one client.
     pub(crate) fn picker(&self, client: usize) -> Picker {
-        Picker { random: StdRng::seed_from_u64(self.seed ^ (client as u64 + 1)), count: self.count }
+        Picker {
+            random: StdRng::seed_from_u64(self.seed ^ (client as u64 + 1)),
+            count: self.count,
+        }
     }
 }
 
@@ -86,7 +97,10 @@ mod tests {
     fn keys_are_distinct_ordered_and_of_one_length() {
         let space = KeySpace::new(1_000, 1);
         let keys: Vec<Bytes> = (0..1_000).map(|number| space.key(number)).collect();
-        assert!(keys.windows(2).all(|pair| pair[0] < pair[1] && pair[0].len() == pair[1].len()));
+        assert!(
+            keys.windows(2)
+                .all(|pair| pair[0] < pair[1] && pair[0].len() == pair[1].len())
+        );
     }
 
     #[test]

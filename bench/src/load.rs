@@ -1,7 +1,9 @@
-//! Load generator with a closed loop: each client sends its next operation when the last one is answered.
+//! Load generator with a closed loop: each client sends its next operation when the last one is
+//! answered.
 //!
-//! Only operations that are answered inside the measured window count, and CPU time is that of the same window. The warm-up does not count. After a
-//! failed operation, a client pauses and continues. Errors are counted, and a run fails only if no operation succeeds.
+//! Only operations that are answered inside the measured window count, and CPU time is that of the
+//! same window. The warm-up does not count. After a failed operation, a client pauses and
+//! continues. Errors are counted, and a run fails only if no operation succeeds.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -16,7 +18,8 @@ use crate::sample::{Failure, Metric, Sample};
 
 /// Pause of a client after a failed operation, so that failures do not add load.
 const ERROR_PAUSE: Duration = Duration::from_millis(5);
-/// Maximum time for open operations after the window. Those that are still open then are cancelled and counted as one error.
+/// Maximum time for open operations after the window. Those that are still open then are cancelled
+/// and counted as one error.
 const DRAIN_LIMIT: Duration = Duration::from_secs(15);
 /// Maximum recorded latency. Longer ones are recorded as this one.
 const LATENCY_MAX: Duration = Duration::from_secs(60);
@@ -50,8 +53,11 @@ impl Latencies {
     /// Makes an empty histogram.
     pub(crate) fn new() -> Self {
         let limit = nanos(LATENCY_MAX);
-        let histogram = Histogram::new_with_bounds(1_000, limit, 3).expect("the bounds are constant and valid");
-        Self { histogram: Arc::new(Mutex::new(histogram)) }
+        let histogram =
+            Histogram::new_with_bounds(1_000, limit, 3).expect("the bounds are constant and valid");
+        Self {
+            histogram: Arc::new(Mutex::new(histogram)),
+        }
     }
 
     /// Records one latency.
@@ -90,7 +96,8 @@ impl Load {
         &self.latencies
     }
 
-    /// Makes the figures of a scenario that counts each operation as `weight` units, and measures its own `latencies`.
+    /// Makes the figures of a scenario that counts each operation as `weight` units, and measures
+    /// its own `latencies`.
     pub(crate) fn sample(&self, weight: f64, latencies: &Latencies) -> Sample {
         let throughput = self.latencies.count() as f64 / self.duration.as_secs_f64() * weight;
         let mut sample = Sample::default();
@@ -141,7 +148,9 @@ pub(crate) async fn drive<O: Operation>(
     let errors = tally.errors.lock().clone();
     match errors.first {
         Some(first) if tally.latencies.count() == 0 => Err(Failure::broken(first)),
-        None if tally.latencies.count() == 0 => Err(Failure::broken("no operation ended inside the window")),
+        None if tally.latencies.count() == 0 => {
+            Err(Failure::broken("no operation ended inside the window"))
+        }
         _ => Ok(Load {
             latencies: tally.latencies.clone(),
             errors: errors.count,
@@ -214,7 +223,10 @@ async fn first_failure(running: &mut JoinSet<Result<(), Failure>>) -> Failure {
 async fn drain(running: &mut JoinSet<Result<(), Failure>>, tally: &Tally) {
     let all = async { while running.join_next().await.is_some() {} };
     if tokio::time::timeout(DRAIN_LIMIT, all).await.is_err() {
-        tally.fail(format!("{} clients still waited {DRAIN_LIMIT:?} after the end", running.len()));
+        tally.fail(format!(
+            "{} clients still waited {DRAIN_LIMIT:?} after the end",
+            running.len()
+        ));
     }
     running.shutdown().await;
 }
@@ -226,14 +238,29 @@ struct CpuRates {
 }
 
 /// Measures the CPU time inside the window. Divides it by the actual time between the two readings.
-async fn cpu_of_window(server: impl Fn() -> Result<Usage, Failure>, tally: &Tally) -> Result<CpuRates, Failure> {
+async fn cpu_of_window(
+    server: impl Fn() -> Result<Usage, Failure>,
+    tally: &Tally,
+) -> Result<CpuRates, Failure> {
     tokio::time::sleep_until(tally.begin.into()).await;
-    let (begin, server_before, client_before) = (Instant::now(), server()?, own_usage()?);
+    let begin = Instant::now();
+    let server_before = server()?;
+    let client_before = own_usage()?;
     tokio::time::sleep_until(tally.end.into()).await;
-    let (elapsed, server_after, client_after) = (begin.elapsed().as_secs_f64(), server()?, own_usage()?);
+    let elapsed = begin.elapsed().as_secs_f64();
+    let server_after = server()?;
+    let client_after = own_usage()?;
     Ok(CpuRates {
-        server: server_after.cpu.saturating_sub(server_before.cpu).as_secs_f64() / elapsed,
-        client: client_after.cpu.saturating_sub(client_before.cpu).as_secs_f64() / elapsed,
+        server: server_after
+            .cpu
+            .saturating_sub(server_before.cpu)
+            .as_secs_f64()
+            / elapsed,
+        client: client_after
+            .cpu
+            .saturating_sub(client_before.cpu)
+            .as_secs_f64()
+            / elapsed,
     })
 }
 

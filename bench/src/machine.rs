@@ -27,7 +27,8 @@ pub(crate) struct Machine {
     pub(crate) kernel: String,
     /// Memory, MiB.
     pub(crate) memory_mib: u64,
-    /// Load average over the last minute before the run. Above about 0.3, other processes were active.
+    /// Load average over the last minute before the run. Above about 0.3, other processes were
+    /// active.
     pub(crate) load_average: f64,
     /// Median time of a write of 320 B and an fdatasync in the data directory, µs.
     pub(crate) fsync_p50_us: f64,
@@ -45,8 +46,12 @@ impl Machine {
         Ok(Self {
             cores: std::thread::available_parallelism()?.get(),
             processor: field("/proc/cpuinfo", "model name").unwrap_or_else(unknown),
-            kernel: fs::read_to_string("/proc/sys/kernel/osrelease").map_or_else(|_| unknown(), trimmed),
-            memory_mib: field("/proc/meminfo", "MemTotal").as_deref().and_then(first_number::<u64>).unwrap_or_default()
+            kernel: fs::read_to_string("/proc/sys/kernel/osrelease")
+                .map_or_else(|_| unknown(), trimmed),
+            memory_mib: field("/proc/meminfo", "MemTotal")
+                .as_deref()
+                .and_then(first_number::<u64>)
+                .unwrap_or_default()
                 / 1_024,
             load_average: fs::read_to_string("/proc/loadavg")
                 .ok()
@@ -78,7 +83,8 @@ fn time_syncs(data_root: &Path) -> io::Result<Latencies> {
 fn field(path: &str, name: &str) -> Option<String> {
     let text = fs::read_to_string(path).ok()?;
     let line = text.lines().find(|line| line.starts_with(name))?;
-    line.split_once(':').map(|(_, value)| trimmed(value.to_owned()))
+    line.split_once(':')
+        .map(|(_, value)| trimmed(value.to_owned()))
 }
 
 fn first_number<T: std::str::FromStr>(text: &str) -> Option<T> {

@@ -1,7 +1,8 @@
-//! Benchmark that compares etcd, Quorate and the floor. It runs them one after the other with the same load on the same machine.
+//! Benchmark that compares etcd, Quorate and the floor. It runs them one after the other with the
+//! same load on the same machine.
 //!
-//! This file has the command line. The load generator runs on one thread, because it shares the machine with the measured server. `README.md`
-//! explains the scenarios and the figures.
+//! This file has the command line. The load generator runs on one thread, because it shares the
+//! machine with the measured server. `README.md` explains the scenarios and the figures.
 
 mod connection;
 mod floor_server;
@@ -74,11 +75,16 @@ enum Task {
 
 #[derive(Debug, clap::Args)]
 struct RunArguments {
-    /// Regular expression for the whole name of a scenario, such as `put-.*|cas`; may be given several times
+    /// Regular expression for the whole name of a scenario, such as `put-.*|cas`; may be given
+    /// several times
     #[arg(long = "scenario", value_name = "REGEX")]
     scenarios: Vec<String>,
     /// Servers, in turn: etcd, quorate, redis, floor, floor-2w, floor-null, floor-null-2w
-    #[arg(long, value_delimiter = ',', default_value = "etcd,quorate,redis,floor")]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "etcd,quorate,redis,floor"
+    )]
     servers: Vec<String>,
     /// Turns of each server; the report shows medians
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
@@ -107,8 +113,8 @@ struct RunArguments {
     /// The Quorate binary [default: target/release/quorate of this workspace]
     #[arg(long)]
     quorate: Option<PathBuf>,
-    /// Directory for the servers' data, on a real disk; what a run writes there it removes [default: target/bench of
-    /// this workspace]
+    /// Directory for the servers' data, on a real disk; what a run writes there it removes
+    /// [default: target/bench of this workspace]
     #[arg(long)]
     data_root: Option<PathBuf>,
     /// Directory for results.json and REPORT.md [default: bench/ of this workspace]
@@ -133,9 +139,12 @@ fn main() -> anyhow::Result<()> {
 
 fn run(arguments: &RunArguments) -> anyhow::Result<()> {
     process::allow_open_files();
-    let (run, own) = (arguments.to_run()?, Path::new(env!("CARGO_MANIFEST_DIR")));
+    let run = arguments.to_run()?;
+    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
     let out = arguments.out.clone().unwrap_or_else(|| own.to_owned());
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
     runtime.block_on(async {
         // A return drops the running server, which ends its processes and removes its data.
         let mut terminate = signal(SignalKind::terminate())?;
@@ -165,10 +174,14 @@ impl RunArguments {
             outages: if self.quick { QUICK_OUTAGES } else { OUTAGES },
             seed: settings.seed,
         };
-        let (mut scenarios, servers) = (chosen_scenarios(&self.scenarios)?, chosen_servers(&self.servers)?);
+        let mut scenarios = chosen_scenarios(&self.scenarios)?;
+        let servers = chosen_servers(&self.servers)?;
         if self.members < CLUSTER_MEMBERS {
             scenarios.retain(|scenario| !scenario.needs_cluster());
-            anyhow::ensure!(!scenarios.is_empty(), "this needs --members {CLUSTER_MEMBERS} or more");
+            anyhow::ensure!(
+                !scenarios.is_empty(),
+                "this needs --members {CLUSTER_MEMBERS} or more"
+            );
         }
         let etcd = match self.etcd.clone() {
             None if servers.contains(&ServerKind::Etcd) => Some(newest_etcd(&workspace)?),
@@ -176,51 +189,106 @@ impl RunArguments {
         };
         let programs = Programs {
             etcd: etcd.unwrap_or_default(),
-            quorate: self.quorate.clone().unwrap_or_else(|| workspace.join("target/release/quorate")),
-            data_root: self.data_root.clone().unwrap_or_else(|| workspace.join("target/bench")),
+            quorate: self
+                .quorate
+                .clone()
+                .unwrap_or_else(|| workspace.join("target/release/quorate")),
+            data_root: self
+                .data_root
+                .clone()
+                .unwrap_or_else(|| workspace.join("target/bench")),
             members: self.members.into(),
         };
-        Ok(Run { scenarios, servers, plan, settings, programs })
+        Ok(Run {
+            scenarios,
+            servers,
+            plan,
+            settings,
+            programs,
+        })
     }
 
     fn settings(&self) -> Settings {
         let (rounds, duration_s, warm_up_s, keys, bulk_keys) = if self.quick {
             (1, 1.0, 0.3, 10_000, 100_000)
         } else {
-            (self.rounds.into(), f64::from(self.duration), 1.0, 100_000, 1_000_000)
+            (
+                self.rounds.into(),
+                f64::from(self.duration),
+                1.0,
+                100_000,
+                1_000_000,
+            )
         };
         let bulk_keys = self.bulk_keys.map_or(bulk_keys, |keys| keys as usize);
-        let (connections, seed, members) = (self.connections.into(), self.seed, self.members.into());
-        let followers = if self.quick { QUICK_FOLLOWERS } else { FOLLOWERS };
-        Settings { members, rounds, duration_s, warm_up_s, connections, keys, bulk_keys, followers, seed }
+        let connections = self.connections.into();
+        let seed = self.seed;
+        let members = self.members.into();
+        let followers = if self.quick {
+            QUICK_FOLLOWERS
+        } else {
+            FOLLOWERS
+        };
+        Settings {
+            members,
+            rounds,
+            duration_s,
+            warm_up_s,
+            connections,
+            keys,
+            bulk_keys,
+            followers,
+            seed,
+        }
     }
 }
 
 /// Returns the path of the newest release of etcd. Builds it if it is missing.
 fn newest_etcd(workspace: &Path) -> anyhow::Result<PathBuf> {
     let script = workspace.join("tests/clients/etcd.sh");
-    let output = Command::new(&script).arg("newest").stderr(Stdio::inherit()).output();
+    let output = Command::new(&script)
+        .arg("newest")
+        .stderr(Stdio::inherit())
+        .output();
     let output = output.with_context(|| script.display().to_string())?;
-    anyhow::ensure!(output.status.success(), "there is no etcd to compare with: name one with --etcd");
+    anyhow::ensure!(
+        output.status.success(),
+        "there is no etcd to compare with: name one with --etcd"
+    );
     Ok(String::from_utf8(output.stdout)?.trim_end().into())
 }
 
-/// Returns the scenarios whose whole name matches a pattern. Without patterns, returns all scenarios.
+/// Returns the scenarios whose whole name matches a pattern. Without patterns, returns all
+/// scenarios.
 fn chosen_scenarios(patterns: &[String]) -> anyhow::Result<Vec<Scenario>> {
     let mut chosen = Vec::new();
     for pattern in patterns {
-        let regex = Regex::new(&format!("^(?:{pattern})$")).context("--scenario is no regular expression")?;
+        let regex = Regex::new(&format!("^(?:{pattern})$"))
+            .context("--scenario is no regular expression")?;
         let before = chosen.len();
-        chosen.extend(Scenario::ALL.into_iter().filter(|scenario| regex.is_match(&scenario.to_string())));
-        anyhow::ensure!(chosen.len() > before, "no scenario is called {pattern}; `bench list` lists them");
+        chosen.extend(
+            Scenario::ALL
+                .into_iter()
+                .filter(|scenario| regex.is_match(&scenario.to_string())),
+        );
+        anyhow::ensure!(
+            chosen.len() > before,
+            "no scenario is called {pattern}; `bench list` lists them"
+        );
     }
-    Ok(if patterns.is_empty() { Scenario::ALL.to_vec() } else { chosen })
+    Ok(if patterns.is_empty() {
+        Scenario::ALL.to_vec()
+    } else {
+        chosen
+    })
 }
 
 fn chosen_servers(names: &[String]) -> anyhow::Result<Vec<ServerKind>> {
     names
         .iter()
-        .map(|name| ServerKind::named(name).with_context(|| format!("there is no server called {name}")))
+        .map(|name| {
+            ServerKind::named(name).with_context(|| format!("there is no server called {name}"))
+        })
         .collect()
 }
 
@@ -230,7 +298,11 @@ mod tests {
 
     fn names(patterns: &[&str]) -> Vec<String> {
         let patterns: Vec<String> = patterns.iter().map(|&pattern| pattern.to_owned()).collect();
-        chosen_scenarios(&patterns).unwrap().iter().map(Scenario::to_string).collect()
+        chosen_scenarios(&patterns)
+            .unwrap()
+            .iter()
+            .map(Scenario::to_string)
+            .collect()
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! CPU time and memory of a process, from `/proc`, and the limit of open files.
 //!
-//! The kernel counts CPU time in ticks of 10 ms, so the figures are useful for seconds, but not for single operations.
+//! The kernel counts CPU time in ticks of 10 ms, so the figures are useful for seconds, but not for
+//! single operations.
 
 use std::fs;
 use std::time::Duration;
@@ -29,7 +30,8 @@ impl Usage {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
         let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
         let ticks = cpu_ticks(&stat).ok_or_else(|| unreadable(pid, "stat"))?;
-        let tick = Duration::from_secs(1).as_nanos() / u128::from(rustix::param::clock_ticks_per_second());
+        let tick =
+            Duration::from_secs(1).as_nanos() / u128::from(rustix::param::clock_ticks_per_second());
         let nanos = u128::from(ticks) * tick;
         Ok(Self {
             cpu: Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)),
@@ -51,7 +53,13 @@ impl std::ops::AddAssign for Usage {
 pub(crate) fn allow_open_files() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     // If this fails, scenarios that need more files report it.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    let _ = setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: maximum,
+            maximum,
+        },
+    );
 }
 
 /// Returns the maximum number of open files of this process.
@@ -60,10 +68,13 @@ pub(crate) fn open_files_max() -> u64 {
 }
 
 fn unreadable(pid: u32, file: &str) -> Failure {
-    Failure::broken(format!("/proc/{pid}/{file} has no figures: the process has probably ended"))
+    Failure::broken(format!(
+        "/proc/{pid}/{file} has no figures: the process has probably ended"
+    ))
 }
 
-/// Sums the fields 14 and 15, utime and stime. Counts them from the end of the command name, because the name can contain spaces and parentheses.
+/// Sums the fields 14 and 15, utime and stime. Counts them from the end of the command name,
+/// because the name can contain spaces and parentheses.
 fn cpu_ticks(stat: &str) -> Option<u64> {
     let (_, after_name) = stat.rsplit_once(')')?;
     let mut fields = after_name.split_whitespace().skip(11);

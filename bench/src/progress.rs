@@ -21,12 +21,18 @@ enum Look {
 impl Progress {
     /// Starts the output for `steps` steps.
     pub(crate) fn new(steps: usize) -> Self {
-        let look = if std::io::stderr().is_terminal() { Look::Bar } else { Look::Lines };
+        let look = if std::io::stderr().is_terminal() {
+            Look::Bar
+        } else {
+            Look::Lines
+        };
         let bar = match look {
             Look::Bar => ProgressBar::new(steps as u64),
             Look::Lines => ProgressBar::hidden(),
         };
-        let style = ProgressStyle::with_template("{bar:30} {pos}/{len}  {elapsed} of about {duration}  {msg}");
+        let style = ProgressStyle::with_template(
+            "{bar:30} {pos}/{len}  {elapsed} of about {duration}  {msg}",
+        );
         bar.set_style(style.expect("the template is constant and valid"));
         Self { bar, look }
     }

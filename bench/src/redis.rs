@@ -1,5 +1,5 @@
-//! Client for locks in Redis. As common libraries do, it takes a lock with `SET key value NX PX ttl`, retries every 100 ms, and renews the lock while
-//! it is held.
+//! Client for locks in Redis. As common libraries do, it takes a lock with
+//! `SET key value NX PX ttl`, retries every 100 ms, and renews the lock while it is held.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -24,7 +24,8 @@ impl Redis {
         Ok(Self(BufStream::new(TcpStream::connect(address).await?)))
     }
 
-    /// Sends a command whose answer has one line, such as `+OK` or `:1`. `$-1` means that there is no value.
+    /// Sends a command whose answer has one line, such as `+OK` or `:1`. `$-1` means that there is
+    /// no value.
     ///
     /// # Errors
     /// The connection breaks, or Redis refuses the command.
@@ -50,7 +51,11 @@ impl Redis {
     /// As [`Redis::command`].
     pub(crate) async fn lock(&mut self, name: &str, ttl: Duration) -> Result<(), Failure> {
         let ttl = ttl.as_millis().to_string();
-        while self.command(&["SET", name, "held", "NX", "PX", &ttl]).await? != "+OK" {
+        while self
+            .command(&["SET", name, "held", "NX", "PX", &ttl])
+            .await?
+            != "+OK"
+        {
             tokio::time::sleep(RETRY).await;
         }
         Ok(())
@@ -60,7 +65,10 @@ impl Redis {
     pub(crate) async fn keep(&mut self, name: &str, ttl: Duration) -> Failure {
         loop {
             tokio::time::sleep(ttl / 3).await;
-            if let Err(failure) = self.command(&["PEXPIRE", name, &ttl.as_millis().to_string()]).await {
+            if let Err(failure) = self
+                .command(&["PEXPIRE", name, &ttl.as_millis().to_string()])
+                .await
+            {
                 return failure;
             }
         }

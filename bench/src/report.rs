@@ -1,6 +1,7 @@
 //! Writes `REPORT.md`: the ratios, the targets, and the figures behind them.
 //!
-//! All figures are medians over the rounds. Scenarios that a server does not offer, or that failed, are listed with the reason.
+//! All figures are medians over the rounds. Scenarios that a server does not offer, or that failed,
+//! are listed with the reason.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -36,8 +37,9 @@ pub(crate) fn write(results: &Results, path: &Path) -> anyhow::Result<()> {
 
 /// Formats the report.
 pub(crate) fn render(results: &Results) -> String {
-    let mut text =
-        String::from("# Quorate beside etcd\n\nWritten by `bench`; what the figures mean is in README.md.\n");
+    let mut text = String::from(
+        "# Quorate beside etcd\n\nWritten by `bench`; what the figures mean is in README.md.\n",
+    );
     let sections = [
         ("Ratios: Quorate ÷ etcd", ratios(results)),
         ("Targets", targets(results)),
@@ -54,15 +56,37 @@ pub(crate) fn render(results: &Results) -> String {
 }
 
 fn ratios(results: &Results) -> String {
-    let columns = [Metric::Throughput, Metric::P50, Metric::P99, Metric::ServerCpu, Metric::Rss];
-    let mut table = row(&["", "throughput", "p50", "p99", "server CPU per op", "RSS", "throughput ÷ floor"]);
+    let columns = [
+        Metric::Throughput,
+        Metric::P50,
+        Metric::P99,
+        Metric::ServerCpu,
+        Metric::Rss,
+    ];
+    let mut table = row(&[
+        "",
+        "throughput",
+        "p50",
+        "p99",
+        "server CPU per op",
+        "RSS",
+        "throughput ÷ floor",
+    ]);
     table += &rule(7);
     for scenario in &results.scenarios {
         let mut cells = vec![scenario.name.clone()];
         for metric in columns {
-            cells.push(times(scenario.ratio(ServerKind::Quorate, ServerKind::Etcd, metric)));
+            cells.push(times(scenario.ratio(
+                ServerKind::Quorate,
+                ServerKind::Etcd,
+                metric,
+            )));
         }
-        cells.push(times(scenario.ratio(ServerKind::Quorate, ServerKind::FLOOR, Metric::Throughput)));
+        cells.push(times(scenario.ratio(
+            ServerKind::Quorate,
+            ServerKind::FLOOR,
+            Metric::Throughput,
+        )));
         table += &row(&cells);
     }
     table
@@ -71,13 +95,21 @@ fn ratios(results: &Results) -> String {
 fn targets(results: &Results) -> String {
     let mut table = row(&["scenario", "figure", "target", "measured", ""]) + &rule(5);
     for target in targets::of(results.settings.members) {
-        let measured = target.measured(results).map_or_else(|| ABSENT.to_owned(), |value| target.show(value));
+        let measured = target
+            .measured(results)
+            .map_or_else(|| ABSENT.to_owned(), |value| target.show(value));
         let verdict = match target.verdict(results) {
             Verdict::Reached => "reached",
             Verdict::Missed => "**missed**",
             Verdict::NotMeasured => "not measured",
         };
-        table += &row(&[target.scenario, target.metric.heading(), &target.show_bound(), &measured, verdict]);
+        table += &row(&[
+            target.scenario,
+            target.metric.heading(),
+            &target.show_bound(),
+            &measured,
+            verdict,
+        ]);
     }
     table
 }
@@ -89,7 +121,9 @@ fn figures(results: &Results) -> String {
     let mut table = row(&heading) + &rule(heading.len());
     for scenario in &results.scenarios {
         for server in &scenario.servers {
-            let Some(sample) = server.median() else { continue };
+            let Some(sample) = server.median() else {
+                continue;
+            };
             let mut cells = vec![scenario.name.clone(), server.server.to_string()];
             cells.extend(COMMON.map(|metric| shown(metric, sample.figures.get(&metric).copied())));
             cells.push(sample.note.unwrap_or_default());
@@ -102,7 +136,10 @@ fn figures(results: &Results) -> String {
 fn special_figures(results: &Results) -> String {
     let mut rows = String::new();
     for scenario in &results.scenarios {
-        for metric in Metric::ALL.into_iter().filter(|metric| !COMMON.contains(metric)) {
+        for metric in Metric::ALL
+            .into_iter()
+            .filter(|metric| !COMMON.contains(metric))
+        {
             rows += &special_row(scenario, metric);
         }
     }
@@ -113,12 +150,19 @@ fn special_figures(results: &Results) -> String {
 }
 
 fn special_row(scenario: &ScenarioResults, metric: Metric) -> String {
-    let (etcd, quorate) = (scenario.figure(ServerKind::Etcd, metric), scenario.figure(ServerKind::Quorate, metric));
+    let etcd = scenario.figure(ServerKind::Etcd, metric);
+    let quorate = scenario.figure(ServerKind::Quorate, metric);
     if etcd.is_none() && quorate.is_none() {
         return String::new();
     }
     let ratio = times(scenario.ratio(ServerKind::Quorate, ServerKind::Etcd, metric));
-    row(&[scenario.name.clone(), metric.heading().to_owned(), shown(metric, etcd), shown(metric, quorate), ratio])
+    row(&[
+        scenario.name.clone(),
+        metric.heading().to_owned(),
+        shown(metric, etcd),
+        shown(metric, quorate),
+        ratio,
+    ])
 }
 
 fn gaps(results: &Results) -> String {
@@ -145,7 +189,8 @@ fn reason(outcome: &Outcome) -> Option<String> {
 }
 
 fn machine(results: &Results) -> String {
-    let (machine, settings) = (&results.machine, &results.settings);
+    let machine = &results.machine;
+    let settings = &results.settings;
     let mut list = format!(
         "- {} cores, {}, {} MiB of memory, Linux {}\n- write of 320 B and fdatasync: p50 {:.0} µs, p99 {:.0} µs\n\
          - load average before the run: {:.2}\n\
@@ -208,10 +253,20 @@ mod tests {
     }
 
     fn results(quorate: Vec<Outcome>) -> Results {
-        let etcd = vec![measured(10_000.0, 60.0), measured(12_000.0, 50.0), measured(2_000.0, 90.0)];
+        let etcd = vec![
+            measured(10_000.0, 60.0),
+            measured(12_000.0, 50.0),
+            measured(2_000.0, 90.0),
+        ];
         let servers = vec![
-            ServerResults { server: ServerKind::Etcd, rounds: etcd },
-            ServerResults { server: ServerKind::Quorate, rounds: quorate },
+            ServerResults {
+                server: ServerKind::Etcd,
+                rounds: etcd,
+            },
+            ServerResults {
+                server: ServerKind::Quorate,
+                rounds: quorate,
+            },
         ];
         Results {
             machine: Machine {
@@ -235,24 +290,52 @@ mod tests {
                 seed: 1,
             },
             versions: BTreeMap::new(),
-            scenarios: vec![ScenarioResults { name: "put-64".to_owned(), about: "puts", servers }],
+            scenarios: vec![ScenarioResults {
+                name: "put-64".to_owned(),
+                about: "puts",
+                servers,
+            }],
         }
     }
 
     #[test]
     fn ratios_are_ratios_of_medians_and_targets_are_judged_by_them() {
         let text = render(&results(vec![measured(20_000.0, 45.0)]));
-        assert!(text.contains("| put-64 | 2.00 | – | – | 0.75 | – | – |"), "{text}");
-        assert!(text.contains("| put-64 | ops/s | ≥ 1.50 × etcd | 2.00 × etcd | reached |"), "{text}");
-        assert!(text.contains("| put-64 | server CPU, µs/op | ≤ 0.70 × etcd | 0.75 × etcd | **missed** |"), "{text}");
-        assert!(text.contains("| put-256 | ops/s | ≥ 1.50 × etcd | – | not measured |"), "{text}");
+        assert!(
+            text.contains("| put-64 | 2.00 | – | – | 0.75 | – | – |"),
+            "{text}"
+        );
+        assert!(
+            text.contains("| put-64 | ops/s | ≥ 1.50 × etcd | 2.00 × etcd | reached |"),
+            "{text}"
+        );
+        assert!(
+            text.contains(
+                "| put-64 | server CPU, µs/op | ≤ 0.70 × etcd | 0.75 × etcd | **missed** |"
+            ),
+            "{text}"
+        );
+        assert!(
+            text.contains("| put-256 | ops/s | ≥ 1.50 × etcd | – | not measured |"),
+            "{text}"
+        );
     }
 
     #[test]
     fn a_server_that_does_not_answer_is_listed() {
-        let text =
-            render(&results(vec![Outcome::NotOffered("later".to_owned()), Outcome::NotOffered("later".to_owned())]));
-        assert_eq!(text.matches("- put-64, quorate: not offered: later").count(), 1, "{text}");
-        assert!(text.contains("| put-64 | – | – | – | – | – | – |"), "{text}");
+        let text = render(&results(vec![
+            Outcome::NotOffered("later".to_owned()),
+            Outcome::NotOffered("later".to_owned()),
+        ]));
+        assert_eq!(
+            text.matches("- put-64, quorate: not offered: later")
+                .count(),
+            1,
+            "{text}"
+        );
+        assert!(
+            text.contains("| put-64 | – | – | – | – | – | – |"),
+            "{text}"
+        );
     }
 }

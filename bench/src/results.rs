@@ -1,4 +1,5 @@
-//! Results of a run, in the structure of `results.json`, and the medians and ratios that the report needs.
+//! Results of a run, in the structure of `results.json`, and the medians and ratios that the report
+//! needs.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -82,20 +83,29 @@ impl ServerResults {
                 Outcome::NotOffered(_) | Outcome::Failed(_) => None,
             })
             .collect();
-        if samples.is_empty() { None } else { Some(Sample::median_of(&samples)) }
+        if samples.is_empty() {
+            None
+        } else {
+            Some(Sample::median_of(&samples))
+        }
     }
 }
 
 impl ScenarioResults {
     /// Returns the median of one figure of one server.
     pub(crate) fn figure(&self, server: ServerKind, metric: Metric) -> Option<f64> {
-        let results = self.servers.iter().find(|results| results.server == server)?;
+        let results = self
+            .servers
+            .iter()
+            .find(|results| results.server == server)?;
         results.median()?.figures.get(&metric).copied()
     }
 
     /// Divides a figure of one server by the same figure of another server.
     pub(crate) fn ratio(&self, server: ServerKind, to: ServerKind, metric: Metric) -> Option<f64> {
-        let reference = self.figure(to, metric).filter(|reference| *reference > 0.0)?;
+        let reference = self
+            .figure(to, metric)
+            .filter(|reference| *reference > 0.0)?;
         Some(self.figure(server, metric)? / reference)
     }
 }

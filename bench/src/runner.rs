@@ -1,7 +1,8 @@
 //! Runs all chosen scenarios, with several rounds of each, and one turn for each server in a round.
 //!
-//! The servers alternate within a scenario, so that changes on the machine during a run affect all of them. Each round begins with another server.
-//! Each turn has a new process with an empty data directory.
+//! The servers alternate within a scenario, so that changes on the machine during a run affect all
+//! of them. Each round begins with another server. Each turn has a new process with an empty data
+//! directory.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -35,11 +36,12 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// Runs all scenarios. Writes `results.json` and `REPORT.md` into `out` after each scenario, so that a cancelled run leaves its results up to
-    /// then.
+    /// Runs all scenarios. Writes `results.json` and `REPORT.md` into `out` after each scenario, so
+    /// that a cancelled run leaves its results up to then.
     ///
     /// # Errors
-    /// The results cannot be written, or the disk cannot be measured. Failures of servers are results, not errors.
+    /// The results cannot be written, or the disk cannot be measured. Failures of servers are
+    /// results, not errors.
     pub(crate) async fn execute(&self, out: &Path) -> anyhow::Result<()> {
         std::fs::create_dir_all(out).with_context(|| format!("--out {}", out.display()))?;
         let mut versions = BTreeMap::new();
@@ -47,10 +49,17 @@ impl Run {
             versions.insert(server.to_string(), self.programs.version(*server).await);
         }
         let machine = Machine::measure(&self.programs.data_root)?;
-        let mut results = Results { machine, settings: self.settings.clone(), versions, scenarios: vec![] };
+        let mut results = Results {
+            machine,
+            settings: self.settings.clone(),
+            versions,
+            scenarios: vec![],
+        };
         let progress = Progress::new(self.turns());
         for scenario in &self.scenarios {
-            results.scenarios.push(self.scenario(*scenario, &progress).await);
+            results
+                .scenarios
+                .push(self.scenario(*scenario, &progress).await);
             results.write(&out.join("results.json"))?;
             report::write(&results, &out.join("REPORT.md"))?;
         }
@@ -59,16 +68,29 @@ impl Run {
     }
 
     fn turns(&self) -> usize {
-        self.scenarios.iter().map(|scenario| self.servers_of(*scenario).len() * self.settings.rounds).sum()
+        self.scenarios
+            .iter()
+            .map(|scenario| self.servers_of(*scenario).len() * self.settings.rounds)
+            .sum()
     }
 
     fn servers_of(&self, scenario: Scenario) -> Vec<ServerKind> {
-        self.servers.iter().copied().filter(|server| scenario.suits(*server)).collect()
+        self.servers
+            .iter()
+            .copied()
+            .filter(|server| scenario.suits(*server))
+            .collect()
     }
 
     async fn scenario(&self, scenario: Scenario, progress: &Progress) -> ScenarioResults {
-        let mut servers: Vec<ServerResults> =
-            self.servers_of(scenario).into_iter().map(|server| ServerResults { server, rounds: vec![] }).collect();
+        let mut servers: Vec<ServerResults> = self
+            .servers_of(scenario)
+            .into_iter()
+            .map(|server| ServerResults {
+                server,
+                rounds: vec![],
+            })
+            .collect();
         for round in 0..self.settings.rounds {
             for turn in 0..servers.len() {
                 let index = (round + turn) % servers.len();
@@ -80,15 +102,20 @@ impl Run {
                 results.rounds.push(outcome);
             }
         }
-        ScenarioResults { name: scenario.to_string(), about: scenario.about(), servers }
+        ScenarioResults {
+            name: scenario.to_string(),
+            about: scenario.about(),
+            servers,
+        }
     }
 
     async fn turn(&self, scenario: Scenario, kind: ServerKind) -> Result<Sample, Failure> {
         let mut server = Server::start(kind, &self.programs).await?;
-        let sample = match tokio::time::timeout(TURN_LIMIT, scenario.run(&mut server, &self.plan)).await {
-            Ok(sample) => sample,
-            Err(_) => Err(Failure::broken(format!("not done after {TURN_LIMIT:?}"))),
-        };
+        let sample =
+            match tokio::time::timeout(TURN_LIMIT, scenario.run(&mut server, &self.plan)).await {
+                Ok(sample) => sample,
+                Err(_) => Err(Failure::broken(format!("not done after {TURN_LIMIT:?}"))),
+            };
         server.stop().await?;
         sample
     }

@@ -1,7 +1,8 @@
 //! Outcome of a turn: named figures, or the reason why there are none.
 //!
-//! This file has the list of figures with their units, the error type of this crate, and the medians over rounds. If a server does not offer a
-//! scenario, that is a normal outcome: the report shows it, and the run continues.
+//! This file has the list of figures with their units, the error type of this crate, and the
+//! medians over rounds. If a server does not offer a scenario, that is a normal outcome: the report
+//! shows it, and the run continues.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Metric {
-    /// Operations per second; for watches, events delivered per second; for the hot lock, hand-offs per second.
+    /// Operations per second; for watches, events delivered per second; for the hot lock, hand-offs
+    /// per second.
     Throughput,
     /// Median latency, µs.
     P50,
@@ -19,7 +21,8 @@ pub(crate) enum Metric {
     P99,
     /// CPU time of the server, user and system, per operation, µs.
     ServerCpu,
-    /// CPU time of the load generator, in % of the one core that it can use. Near 100, the load generator is the limit, and not the server.
+    /// CPU time of the load generator, in % of the one core that it can use. Near 100, the load
+    /// generator is the limit, and not the server.
     ClientBusy,
     /// Resident memory of the server when the load ended, KiB.
     Rss,
@@ -45,7 +48,8 @@ pub(crate) enum Metric {
     WriteGap,
     /// Time from the start of a new member until it had caught up, s.
     JoinTime,
-    /// Throughput with the additional load or function of the scenario, in % of that without it in the same turn.
+    /// Throughput with the additional load or function of the scenario, in % of that without it in
+    /// the same turn.
     Kept,
 }
 
@@ -99,11 +103,19 @@ impl Metric {
     /// Formats `value` in the unit of the heading.
     pub(crate) fn show(self, value: f64) -> String {
         match self {
-            Self::Throughput | Self::ClientBusy | Self::Errors | Self::BytesEach => format!("{value:.0}"),
+            Self::Throughput | Self::ClientBusy | Self::Errors | Self::BytesEach => {
+                format!("{value:.0}")
+            }
             Self::ServerCpu | Self::Kept => format!("{value:.1}"),
-            Self::P50 | Self::P99 | Self::TurnP50 | Self::WriteGap => format!("{:.3}", value / 1_000.0),
+            Self::P50 | Self::P99 | Self::TurnP50 | Self::WriteGap => {
+                format!("{:.3}", value / 1_000.0)
+            }
             Self::Rss | Self::PeakRss | Self::RestartedRss => format!("{:.0}", value / 1_024.0),
-            Self::LoadTime | Self::RestartAfterKill | Self::RestartAfterStop | Self::StopTime | Self::JoinTime => {
+            Self::LoadTime
+            | Self::RestartAfterKill
+            | Self::RestartAfterStop
+            | Self::StopTime
+            | Self::JoinTime => {
                 format!("{value:.2}")
             }
         }
@@ -126,20 +138,28 @@ impl Sample {
         self.figures.insert(metric, value);
     }
 
-    /// Returns the median of each figure, over the samples that have it. The note is that of the first sample.
+    /// Returns the median of each figure, over the samples that have it. The note is that of the
+    /// first sample.
     pub(crate) fn median_of(samples: &[&Self]) -> Self {
         let mut figures = BTreeMap::new();
         for metric in Metric::ALL {
-            let values = samples.iter().filter_map(|sample| sample.figures.get(&metric).copied()).collect();
+            let values = samples
+                .iter()
+                .filter_map(|sample| sample.figures.get(&metric).copied())
+                .collect();
             if let Some(median) = median(values) {
                 figures.insert(metric, median);
             }
         }
-        Self { figures, note: samples.first().and_then(|sample| sample.note.clone()) }
+        Self {
+            figures,
+            note: samples.first().and_then(|sample| sample.note.clone()),
+        }
     }
 }
 
-/// Returns the middle value. For an even number of values, returns the mean of the two in the middle.
+/// Returns the middle value. For an even number of values, returns the mean of the two in the
+/// middle.
 pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
     let upper = *values.get(values.len() / 2)?;
@@ -252,7 +272,13 @@ mod tests {
 
     #[test]
     fn an_unimplemented_call_is_not_a_failure_of_the_server() {
-        assert!(matches!(Failure::from(tonic::Status::unimplemented("no")), Failure::NotOffered(_)));
-        assert!(matches!(Failure::from(tonic::Status::unavailable("no")), Failure::Broken(_)));
+        assert!(matches!(
+            Failure::from(tonic::Status::unimplemented("no")),
+            Failure::NotOffered(_)
+        ));
+        assert!(matches!(
+            Failure::from(tonic::Status::unavailable("no")),
+            Failure::Broken(_)
+        ));
     }
 }

@@ -1,7 +1,7 @@
 //! Servers of the benchmark: starts, probes, measures and stops them.
 //!
-//! Each process listens on free loopback ports, and has a separate data directory. It is ended by its process id. When a run ends or is cancelled,
-//! its processes and their data are removed.
+//! Each process listens on free loopback ports, and has a separate data directory. It is ended by
+//! its process id. When a run ends or is cancelled, its processes and their data are removed.
 
 mod members;
 
@@ -23,7 +23,8 @@ use crate::process::Usage;
 use crate::redis::Redis;
 use crate::sample::Failure;
 
-/// Maximum time until a server answers its first read. It is long enough for a restart with a million keys.
+/// Maximum time until a server answers its first read. It is long enough for a restart with a
+/// million keys.
 const START_LIMIT: Duration = Duration::from_secs(120);
 /// Timeout of one probe of a starting server.
 const PROBE_LIMIT: Duration = Duration::from_secs(2);
@@ -50,22 +51,36 @@ pub(crate) enum ServerKind {
 }
 
 impl ServerKind {
-    /// The floor to which Quorate is compared. Its puts are durable, and it was fastest with one worker.
-    pub(crate) const FLOOR: Self = Self::Floor(floor_server::Mode::Fsync, floor_server::Workers::One);
+    /// The floor to which Quorate is compared. Its puts are durable, and it was fastest with one
+    /// worker.
+    pub(crate) const FLOOR: Self =
+        Self::Floor(floor_server::Mode::Fsync, floor_server::Workers::One);
     /// All servers, with their names on the command line.
     pub(crate) const ALL: [(&'static str, Self); 7] = [
         ("etcd", Self::Etcd),
         ("quorate", Self::Quorate),
         ("redis", Self::Redis),
         ("floor", Self::FLOOR),
-        ("floor-2w", Self::Floor(floor_server::Mode::Fsync, floor_server::Workers::Two)),
-        ("floor-null", Self::Floor(floor_server::Mode::Null, floor_server::Workers::One)),
-        ("floor-null-2w", Self::Floor(floor_server::Mode::Null, floor_server::Workers::Two)),
+        (
+            "floor-2w",
+            Self::Floor(floor_server::Mode::Fsync, floor_server::Workers::Two),
+        ),
+        (
+            "floor-null",
+            Self::Floor(floor_server::Mode::Null, floor_server::Workers::One),
+        ),
+        (
+            "floor-null-2w",
+            Self::Floor(floor_server::Mode::Null, floor_server::Workers::Two),
+        ),
     ];
 
     /// Finds a server by its name.
     pub(crate) fn named(name: &str) -> Option<Self> {
-        Self::ALL.iter().find(|(known, _)| *known == name).map(|(_, kind)| *kind)
+        Self::ALL
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, kind)| *kind)
     }
 
     /// Whether the server can run as a cluster.
@@ -76,7 +91,10 @@ impl ServerKind {
 
 impl fmt::Display for ServerKind {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = Self::ALL.iter().find(|(_, kind)| kind == self).map_or("?", |(name, _)| name);
+        let name = Self::ALL
+            .iter()
+            .find(|(_, kind)| kind == self)
+            .map_or("?", |(name, _)| name);
         formatter.write_str(name)
     }
 }
@@ -95,7 +113,8 @@ pub(crate) struct Programs {
 }
 
 impl Programs {
-    /// Returns the version that the program of `kind` prints: its first line. If the program cannot run, returns the reason.
+    /// Returns the version that the program of `kind` prints: its first line. If the program cannot
+    /// run, returns the reason.
     pub(crate) async fn version(&self, kind: ServerKind) -> String {
         let program = match kind {
             ServerKind::Etcd => &self.etcd,
@@ -103,19 +122,30 @@ impl Programs {
             ServerKind::Redis => Path::new(REDIS),
             ServerKind::Floor(..) => return env!("CARGO_PKG_VERSION").to_owned(),
         };
-        match Command::new(program).arg("--version").stdin(Stdio::null()).output().await {
-            Ok(output) => String::from_utf8_lossy(&output.stdout).lines().next().unwrap_or("unknown").to_owned(),
+        match Command::new(program)
+            .arg("--version")
+            .stdin(Stdio::null())
+            .output()
+            .await
+        {
+            Ok(output) => String::from_utf8_lossy(&output.stdout)
+                .lines()
+                .next()
+                .unwrap_or("unknown")
+                .to_owned(),
             Err(error) => format!("cannot be run: {error}"),
         }
     }
 }
 
-/// A running server: one process, or the members of a cluster. When it is dropped, the processes are killed and their data removed.
+/// A running server: one process, or the members of a cluster. When it is dropped, the processes
+/// are killed and their data removed.
 pub(crate) struct Server {
     kind: ServerKind,
     addresses: Vec<Addresses>,
     programs: Programs,
-    // This field stands before `directory`, because fields are dropped in order: the processes must end before their files are removed.
+    // This field stands before `directory`, because fields are dropped in order: the processes must
+    // end before their files are removed.
     children: Vec<Child>,
     directory: TempDir,
 }
@@ -128,16 +158,32 @@ struct Addresses {
 }
 
 impl Server {
-    /// Starts a server with an empty data directory, and waits until each of its members answers a read.
+    /// Starts a server with an empty data directory, and waits until each of its members answers a
+    /// read.
     ///
     /// # Errors
-    /// The server cannot run, ends at once, or does not answer in time. The error contains the end of its output.
+    /// The server cannot run, ends at once, or does not answer in time. The error contains the end
+    /// of its output.
     pub(crate) async fn start(kind: ServerKind, programs: &Programs) -> Result<Self, Failure> {
         fs::create_dir_all(&programs.data_root)?;
-        let directory = tempfile::Builder::new().prefix(&format!("{kind}-")).tempdir_in(&programs.data_root)?;
-        let count = if kind.has_members() { programs.members } else { 1 };
-        let addresses = (0..count).map(|_| free_addresses()).collect::<Result<Vec<_>, _>>()?;
-        let mut server = Self { kind, addresses, programs: programs.clone(), children: Vec::new(), directory };
+        let directory = tempfile::Builder::new()
+            .prefix(&format!("{kind}-"))
+            .tempdir_in(&programs.data_root)?;
+        let count = if kind.has_members() {
+            programs.members
+        } else {
+            1
+        };
+        let addresses = (0..count)
+            .map(|_| free_addresses())
+            .collect::<Result<Vec<_>, _>>()?;
+        let mut server = Self {
+            kind,
+            addresses,
+            programs: programs.clone(),
+            children: Vec::new(),
+            directory,
+        };
         server.spawn_all()?;
         server.answers().await?;
         Ok(server)
@@ -155,7 +201,10 @@ impl Server {
 
     /// Returns the addresses for clients of all members.
     pub(crate) fn all_addresses(&self) -> Vec<SocketAddr> {
-        self.addresses.iter().map(|addresses| addresses.client).collect()
+        self.addresses
+            .iter()
+            .map(|addresses| addresses.client)
+            .collect()
     }
 
     /// Returns the CPU time and the memory of all processes together.
@@ -193,7 +242,8 @@ impl Server {
         Ok(begun.elapsed())
     }
 
-    /// Starts the ended processes again with the same data and addresses. Returns the time until all members have answered a linearizable read.
+    /// Starts the ended processes again with the same data and addresses. Returns the time until
+    /// all members have answered a linearizable read.
     ///
     /// # Errors
     /// As [`Server::start`].
@@ -217,15 +267,28 @@ impl Server {
     fn spawn(&self, member: usize, state: &str) -> Result<Child, Failure> {
         let directory = self.directory.path().join(name(member));
         fs::create_dir_all(&directory)?;
-        spawn(self.kind, &self.programs, &directory, &self.addresses, member, state)
+        spawn(
+            self.kind,
+            &self.programs,
+            &directory,
+            &self.addresses,
+            member,
+            state,
+        )
     }
 
-    /// Waits until each member answers a linearizable read. The answer that the server does not offer reads is enough.
+    /// Waits until each member answers a linearizable read. The answer that the server does not
+    /// offer reads is enough.
     async fn answers(&mut self) -> Result<(), Failure> {
         let begun = Instant::now();
         for member in 0..self.addresses.len() {
             loop {
-                match tokio::time::timeout(PROBE_LIMIT, probe(self.kind, self.addresses[member].client)).await {
+                match tokio::time::timeout(
+                    PROBE_LIMIT,
+                    probe(self.kind, self.addresses[member].client),
+                )
+                .await
+                {
                     Ok(Ok(()) | Err(Failure::NotOffered(_))) => break,
                     Ok(Err(Failure::Broken(_))) | Err(_) => {}
                 }
@@ -255,7 +318,10 @@ impl Server {
 
 /// Sends SIGTERM to a process, and kills it if it takes too long to stop.
 async fn terminate(child: &mut Child) -> Result<(), Failure> {
-    let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
+    let pid = child
+        .id()
+        .and_then(|pid| i32::try_from(pid).ok())
+        .and_then(Pid::from_raw);
     let Some(pid) = pid else { return Ok(()) };
     // The process may have just ended by itself. Then the wait returns at once.
     rustix::process::kill_process(pid, Signal::TERM).or_else(|error| match error {
@@ -276,10 +342,21 @@ fn name(member: usize) -> String {
 
 async fn probe(kind: ServerKind, address: SocketAddr) -> Result<(), Failure> {
     if kind == ServerKind::Redis {
-        return Redis::connect(address).await?.command(&["PING"]).await.map(drop);
+        return Redis::connect(address)
+            .await?
+            .command(&["PING"])
+            .await
+            .map(drop);
     }
-    let request = RangeRequest { key: "bench/probe".into(), ..RangeRequest::default() };
-    Connections::open(&[address], 1).await?.kv(0).range(request).await?;
+    let request = RangeRequest {
+        key: "bench/probe".into(),
+        ..RangeRequest::default()
+    };
+    Connections::open(&[address], 1)
+        .await?
+        .kv(0)
+        .range(request)
+        .await?;
     Ok(())
 }
 
@@ -302,48 +379,99 @@ fn spawn(
             command.args(["--log-level", "error"]);
             command
         }
-        ServerKind::Quorate => member_command(&programs.quorate, directory, addresses, member, state),
+        ServerKind::Quorate => {
+            member_command(&programs.quorate, directory, addresses, member, state)
+        }
         ServerKind::Redis => {
             let mut command = Command::new(REDIS);
-            command.args(["--bind", "127.0.0.1", "--port", &own.client.port().to_string()]);
+            command.args([
+                "--bind",
+                "127.0.0.1",
+                "--port",
+                &own.client.port().to_string(),
+            ]);
             // Writes are as durable as on the other servers: each is synced before its answer.
-            command.args(["--appendonly", "yes", "--appendfsync", "always", "--dir"]).arg(directory);
+            command
+                .args(["--appendonly", "yes", "--appendfsync", "always", "--dir"])
+                .arg(directory);
             command
         }
         ServerKind::Floor(mode, workers) => {
             let mut command = Command::new(std::env::current_exe()?);
             let file = directory.join("floor.wal");
-            command.arg("floor").args(["--listen", &own.client.to_string()]).arg("--file").arg(file);
+            command
+                .arg("floor")
+                .args(["--listen", &own.client.to_string()])
+                .arg("--file")
+                .arg(file);
             command.args(["--mode", mode.name(), "--workers", workers.name()]);
             command
         }
     };
     // The log is appended to, so that the output from before a restart stays.
-    let log = File::options().create(true).append(true).open(log_path(directory))?;
-    command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).kill_on_drop(true);
-    command.spawn().map_err(|error| Failure::broken(format!("{kind} cannot be run: {error}")))
+    let log = File::options()
+        .create(true)
+        .append(true)
+        .open(log_path(directory))?;
+    command
+        .stdin(Stdio::null())
+        .stdout(log.try_clone()?)
+        .stderr(log)
+        .kill_on_drop(true);
+    command
+        .spawn()
+        .map_err(|error| Failure::broken(format!("{kind} cannot be run: {error}")))
 }
 
 /// Makes the command of a member, with flags that etcd and Quorate have in common.
-fn member_command(program: &Path, directory: &Path, addresses: &[Addresses], member: usize, state: &str) -> Command {
+fn member_command(
+    program: &Path,
+    directory: &Path,
+    addresses: &[Addresses],
+    member: usize,
+    state: &str,
+) -> Command {
     let own = addresses[member];
-    let (client_url, peer_url) = (format!("http://{}", own.client), format!("http://{}", own.peer));
+    let client_url = format!("http://{}", own.client);
+    let peer_url = format!("http://{}", own.peer);
     let cluster: Vec<String> = addresses
         .iter()
         .enumerate()
         .map(|(member, addresses)| format!("{}=http://{}", name(member), addresses.peer))
         .collect();
     let mut command = Command::new(program);
-    command.args(["--name", &name(member)]).arg("--data-dir").arg(directory.join("data"));
-    command.args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url]);
-    command.args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url]);
-    command.args(["--initial-cluster", &cluster.join(","), "--initial-cluster-state", state]);
+    command
+        .args(["--name", &name(member)])
+        .arg("--data-dir")
+        .arg(directory.join("data"));
+    command.args([
+        "--listen-client-urls",
+        &client_url,
+        "--advertise-client-urls",
+        &client_url,
+    ]);
+    command.args([
+        "--listen-peer-urls",
+        &peer_url,
+        "--initial-advertise-peer-urls",
+        &peer_url,
+    ]);
+    command.args([
+        "--initial-cluster",
+        &cluster.join(","),
+        "--initial-cluster-state",
+        state,
+    ]);
     command
 }
 
-/// Finds two free loopback addresses. If another process takes one before the server does, the start fails with that reason.
+/// Finds two free loopback addresses. If another process takes one before the server does, the
+/// start fails with that reason.
 fn free_addresses() -> Result<Addresses, Failure> {
     let client = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let peer = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    Ok(Addresses { client: client.local_addr()?, peer: peer.local_addr()? })
+    Ok(Addresses {
+        client: client.local_addr()?,
+        peer: peer.local_addr()?,
+    })
 }

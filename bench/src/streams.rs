@@ -1,7 +1,8 @@
 //! gRPC transport for the clients of `proto`, directly on the streams of an HTTP/2 connection.
 //!
-//! The load generator shares the machine with the server, so calls must be cheap. So there is no buffer, no reconnection and no task for each call,
-//! and calls that are ready together are written together, as in Go clients. A broken connection is not opened again.
+//! The load generator shares the machine with the server, so calls must be cheap. So there is no
+//! buffer, no reconnection and no task for each call, and calls that are ready together are written
+//! together, as in Go clients. A broken connection is not opened again.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -20,14 +21,18 @@ use tokio::net::TcpStream;
 pub(crate) struct Streams(SendRequest<Bytes>);
 
 impl Streams {
-    /// Opens an HTTP/2 connection over `stream`. `window_bytes` is the receive window. The connection closes when the last clone is dropped.
+    /// Opens an HTTP/2 connection over `stream`. `window_bytes` is the receive window. The
+    /// connection closes when the last clone is dropped.
     ///
     /// # Errors
     /// The stream broke.
     pub(crate) async fn open(stream: TcpStream, window_bytes: u32) -> Result<Self, h2::Error> {
         let (stream, cork) = cork(stream, CORKED_BYTES_MAX);
         let mut builder = Builder::new();
-        builder.enable_push(false).initial_window_size(window_bytes).initial_connection_window_size(window_bytes);
+        builder
+            .enable_push(false)
+            .initial_window_size(window_bytes)
+            .initial_connection_window_size(window_bytes);
         let (sender, connection) = builder.handshake(stream).await?;
         // If the connection fails, its calls return the error.
         tokio::spawn(cork.drive(connection));
@@ -49,7 +54,11 @@ impl tower_service::Service<Request<tonic::body::Body>> for Streams {
         let sent = self.0.send_request(Request::from_parts(head, ()), false);
         Box::pin(async move {
             let (answer, stream) = sent?;
-            let mut question = Question { body, stream, unsent: None };
+            let mut question = Question {
+                body,
+                stream,
+                unsent: None,
+            };
             // A single message is sent at once. For a stream of messages, a task sends the others.
             if poll_fn(|context| Poll::Ready(question.poll_send(context).is_pending())).await {
                 tokio::spawn(poll_fn(move |context| question.poll_send(context)));
@@ -68,7 +77,8 @@ struct Question {
 }
 
 impl Question {
-    /// Sends all available messages. Ready after the last one. If the stream fails, the answer returns the error.
+    /// Sends all available messages. Ready after the last one. If the stream fails, the answer
+    /// returns the error.
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<()> {
         loop {
             let next = Pin::new(&mut self.body).poll_frame(context);

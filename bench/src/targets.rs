@@ -49,7 +49,12 @@ pub(crate) enum Verdict {
 }
 
 const fn target(scenario: &'static str, metric: Metric, against: Against, bound: Bound) -> Target {
-    Target { scenario, metric, against, bound }
+    Target {
+        scenario,
+        metric,
+        against,
+        bound,
+    }
 }
 
 /// Returns the targets for a run with this number of members.
@@ -83,7 +88,9 @@ const CLUSTER: [Target; 13] = {
 const ALONE: [Target; 29] = {
     use Against::{Etcd, Floor, Itself};
     use Bound::{AtLeast, AtMost};
-    use Metric::{BytesEach, Kept, P50, P99, RestartAfterKill, RestartAfterStop, Rss, ServerCpu, Throughput};
+    use Metric::{
+        BytesEach, Kept, P50, P99, RestartAfterKill, RestartAfterStop, Rss, ServerCpu, Throughput,
+    };
     [
         target("idle", Rss, Itself, AtMost(40.0 * 1_024.0)),
         target("put-64", Rss, Etcd, AtMost(1.0)),
@@ -173,7 +180,9 @@ mod tests {
     fn every_target_names_a_scenario() {
         for target in ALONE.iter().chain(&CLUSTER) {
             assert!(
-                Scenario::ALL.iter().any(|scenario| scenario.to_string() == target.scenario),
+                Scenario::ALL
+                    .iter()
+                    .any(|scenario| scenario.to_string() == target.scenario),
                 "{} is no scenario",
                 target.scenario
             );

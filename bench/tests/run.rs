@@ -4,7 +4,8 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 fn bench(directory: &Path, arguments: &[&str]) -> Output {
-    let (data, out) = (directory.join("data"), directory.join("out"));
+    let data = directory.join("data");
+    let out = directory.join("out");
     std::fs::create_dir_all(&out).expect("a fresh directory can be written");
     let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
     command
@@ -21,9 +22,22 @@ fn bench(directory: &Path, arguments: &[&str]) -> Output {
 #[test]
 fn a_run_measures_what_answers_reports_what_does_not_and_leaves_no_data() {
     let directory = tempfile::tempdir().unwrap();
-    let output =
-        bench(directory.path(), &["--scenario", "put-64", "--servers", "floor,quorate", "--quorate", "/no/such/file"]);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output = bench(
+        directory.path(),
+        &[
+            "--scenario",
+            "put-64",
+            "--servers",
+            "floor,quorate",
+            "--quorate",
+            "/no/such/file",
+        ],
+    );
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
 
     let text = std::fs::read_to_string(directory.path().join("out/results.json")).unwrap();
     let results: serde_json::Value = serde_json::from_str(&text).unwrap();
@@ -32,12 +46,26 @@ fn a_run_measures_what_answers_reports_what_does_not_and_leaves_no_data() {
     assert!(figures["throughput"].as_f64().unwrap() > 0.0, "{text}");
     assert!(figures["rss"].as_f64().unwrap() > 0.0, "{text}");
     assert_eq!(figures["errors"].as_f64(), Some(0.0), "{text}");
-    assert!(servers[1]["rounds"][0]["failed"].as_str().unwrap().contains("cannot be run"), "{text}");
+    assert!(
+        servers[1]["rounds"][0]["failed"]
+            .as_str()
+            .unwrap()
+            .contains("cannot be run"),
+        "{text}"
+    );
 
     let report = std::fs::read_to_string(directory.path().join("out/REPORT.md")).unwrap();
     assert!(report.contains("| put-64 | floor |"), "{report}");
-    assert!(report.contains("- put-64, quorate: failed: quorate cannot be run"), "{report}");
-    assert_eq!(std::fs::read_dir(directory.path().join("data")).unwrap().count(), 0);
+    assert!(
+        report.contains("- put-64, quorate: failed: quorate cannot be run"),
+        "{report}"
+    );
+    assert_eq!(
+        std::fs::read_dir(directory.path().join("data"))
+            .unwrap()
+            .count(),
+        0
+    );
 }
 
 #[test]

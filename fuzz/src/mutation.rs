@@ -1,10 +1,23 @@
-//! Random changes of an input: of a bit, a byte, a number or several bytes, or by bytes from another input.
+//! Random changes of an input: of a bit, a byte, a number or several bytes, or by bytes from
+//! another input.
 
 use crate::rng::Rng;
 
 /// Numbers at which decoders of lengths, counts and signs often fail.
-const NUMBERS: [u64; 12] =
-    [0, 1, 0x7f, 0x80, 0xff, 0x7fff, 0xffff, 0x7fff_ffff, 0xffff_ffff, 0x7fff_ffff_ffff_ffff, u64::MAX, 1 << 40];
+const NUMBERS: [u64; 12] = [
+    0,
+    1,
+    0x7f,
+    0x80,
+    0xff,
+    0x7fff,
+    0xffff,
+    0x7fff_ffff,
+    0xffff_ffff,
+    0x7fff_ffff_ffff_ffff,
+    u64::MAX,
+    1 << 40,
+];
 
 /// Maximum number of bytes that one change copies or removes.
 const STRETCH_MAX: usize = 64;

@@ -1,6 +1,8 @@
-//! Fuzz tests of decoders for data from disks and networks. `tests/it/fuzz.rs` has those that need a running member.
+//! Fuzz tests of decoders for data from disks and networks. `tests/it/fuzz.rs` has those that need
+//! a running member.
 //!
-//! A decoder must not panic, and must not allocate memory without a bound: the allocator refuses more than [`MEMORY_MAX`], which ends the test.
+//! A decoder must not panic, and must not allocate memory without a bound: the allocator refuses
+//! more than [`MEMORY_MAX`], which ends the test.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,12 +23,14 @@ const MEMORY_MAX: usize = 1 << 30;
 #[global_allocator]
 static MEMORY: Cap<std::alloc::System> = Cap::new(std::alloc::System, MEMORY_MAX);
 
-/// Returns the inputs that `decodes` accepts among all of this form: `head`, a tag of one byte, and up to 127 zeros. So there is a valid input for
-/// each tag, also for tags that are added later.
+/// Returns the inputs that `decodes` accepts among all of this form: `head`, a tag of one byte, and
+/// up to 127 zeros. So there is a valid input for each tag, also for tags that are added later.
 fn tagged(head: &[u8], decodes: impl Fn(Bytes) -> bool) -> Vec<Vec<u8>> {
     let zeros = (0..=u8::MAX).flat_map(|tag| (0..128).map(move |length| (tag, length)));
     let inputs = zeros.map(|(tag, length)| [head, &[tag], &vec![0; length]].concat());
-    inputs.filter(|input| decodes(Bytes::copy_from_slice(input))).collect()
+    inputs
+        .filter(|input| decodes(Bytes::copy_from_slice(input)))
+        .collect()
 }
 
 #[test]
@@ -40,12 +44,18 @@ fn proposals_fuzzed() {
     };
     // Removes the command: an empty recipe has a tag of one byte, and a length of four bytes.
     let encoded = empty.encode();
-    let good = tagged(&encoded[..encoded.len() - 5], |input| Proposal::decode(input).is_ok());
+    let good = tagged(&encoded[..encoded.len() - 5], |input| {
+        Proposal::decode(input).is_ok()
+    });
     fuzz::run("proposals", good, |input| {
         let _ = Proposal::id_of(input);
         match Proposal::decode(Bytes::copy_from_slice(input)) {
             Ok(proposal) => {
-                assert_eq!(proposal.encode(), input, "another form of the same proposal is taken");
+                assert_eq!(
+                    proposal.encode(),
+                    input,
+                    "another form of the same proposal is taken"
+                );
                 format!("{:?}", proposal.command)
             }
             Err(error) => error.to_string(),
@@ -56,37 +66,61 @@ fn proposals_fuzzed() {
 #[test]
 fn commands_of_recipes_fuzzed() {
     let good = tagged(&[], |input| recipes::Command::decode(input).is_ok());
-    fuzz::run("commands of recipes", good, |input| match recipes::Command::decode(Bytes::copy_from_slice(input)) {
-        Ok(command) => {
-            assert_eq!(command.encode(), input, "another form of the same command is taken");
-            match command.check() {
-                Ok(()) => format!("{:?}", MemoryLedger::default().apply(&command)),
-                Err(invalid) => format!("{invalid} {command:?}"),
+    fuzz::run(
+        "commands of recipes",
+        good,
+        |input| match recipes::Command::decode(Bytes::copy_from_slice(input)) {
+            Ok(command) => {
+                assert_eq!(
+                    command.encode(),
+                    input,
+                    "another form of the same command is taken"
+                );
+                match command.check() {
+                    Ok(()) => format!("{:?}", MemoryLedger::default().apply(&command)),
+                    Err(invalid) => format!("{invalid} {command:?}"),
+                }
             }
-        }
-        Err(error) => error.to_string(),
-    });
+            Err(error) => error.to_string(),
+        },
+    );
 }
 
 /// Writes a log with a few entries and states. Returns it with the path of its only segment.
 fn log(dir: &Path) -> (SimFs, std::path::PathBuf) {
     let fs = SimFs::new();
-    let options = Options { segment_bytes: 16 * 1024, ..Options::default() };
+    let options = Options {
+        segment_bytes: 16 * 1024,
+        ..Options::default()
+    };
     let (mut log, _) = Log::create(Arc::new(fs.clone()), dir, b"metadata", options).expect("a log");
     for index in 0..20_u64 {
         log.append(&entry(index)).expect("an entry");
         if index % 5 == 0 {
-            log.save_state(State { commit: Some(entry(index).log_id()), ..State::default() }).expect("a state");
+            log.save_state(State {
+                commit: Some(entry(index).log_id()),
+                ..State::default()
+            })
+            .expect("a state");
         }
         log.commit().expect("a commit");
     }
     drop(log);
-    let name = fs.list(dir).expect("files").into_iter().find(|name| name.ends_with(".wal")).expect("a segment");
+    let name = fs
+        .list(dir)
+        .expect("files")
+        .into_iter()
+        .find(|name| name.ends_with(".wal"))
+        .expect("a segment");
     (fs, dir.join(name))
 }
 
 fn entry(index: u64) -> Entry {
-    Entry { term: 1 + index / 7, index, payload: Bytes::from(vec![b'x'; usize::try_from(index * 11).expect("small")]) }
+    Entry {
+        term: 1 + index / 7,
+        index,
+        payload: Bytes::from(vec![b'x'; usize::try_from(index * 11).expect("small")]),
+    }
 }
 
 /// After any damage to a segment, the log returns only entries that were written.
@@ -98,12 +132,15 @@ fn segments_of_the_log_fuzzed() {
     fuzz::run("segments of the log", vec![good], |input| {
         let fs = fs.fork();
         fs.edit(&segment, |bytes| *bytes = input.to_vec());
-        let dumped =
-            wal::dump(&fs, dir, &mut std::io::sink()).map_or_else(|error| error.to_string(), |()| "dumped".to_owned());
+        let dumped = wal::dump(&fs, dir, &mut std::io::sink())
+            .map_or_else(|error| error.to_string(), |()| "dumped".to_owned());
         match Log::open(Arc::new(fs.clone()), dir, Options::default()) {
             Ok((log, recovered)) => {
                 let reader = log.reader();
-                for read in reader.read(reader.range(), usize::MAX).expect("what was opened is read") {
+                for read in reader
+                    .read(reader.range(), usize::MAX)
+                    .expect("what was opened is read")
+                {
                     assert_eq!(read, entry(read.index), "an entry that was never written");
                 }
                 format!("{dumped} {:?}", recovered.torn)
@@ -111,7 +148,10 @@ fn segments_of_the_log_fuzzed() {
             Err(error) => format!("{dumped} {error}"),
         }
     });
-    assert!(fs.open(&segment, Access::Read).is_ok(), "the original is left alone");
+    assert!(
+        fs.open(&segment, Access::Read).is_ok(),
+        "the original is left alone"
+    );
 }
 
 fn ready<T>(future: impl Future<Output = T>) -> T {
@@ -126,13 +166,15 @@ fn ready<T>(future: impl Future<Output = T>) -> T {
 #[test]
 fn frames_of_a_snapshot_fuzzed() {
     let pieces = stream::iter((1..6_u8).map(|number| Ok(Bytes::from(vec![number; 100]))));
-    let frames: Vec<SnapshotChunk> = ready(transport::snapshot_frames(SnapshotHead::default(), pieces, None).collect());
+    let frames: Vec<SnapshotChunk> =
+        ready(transport::snapshot_frames(SnapshotHead::default(), pieces, None).collect());
     let mut good = BytesMut::new();
     for frame in &frames {
         frame.encode_length_delimited(&mut good).expect("room");
     }
     fuzz::run("frames of a snapshot", vec![good.to_vec()], |input| {
-        let (mut rest, mut chunks) = (Bytes::copy_from_slice(input), Vec::new());
+        let mut rest = Bytes::copy_from_slice(input);
+        let mut chunks = Vec::new();
         while !rest.is_empty() {
             match SnapshotChunk::decode_length_delimited(&mut rest) {
                 Ok(chunk) => chunks.push(chunk),
@@ -148,7 +190,9 @@ fn frames_of_a_snapshot_fuzzed() {
         let said: Vec<_> = pieces
             .into_iter()
             .map(|piece| match piece {
-                Ok(piece) => survey.read(&piece).map_or_else(|fault| fault.to_string(), |()| "read".to_owned()),
+                Ok(piece) => survey
+                    .read(&piece)
+                    .map_or_else(|fault| fault.to_string(), |()| "read".to_owned()),
                 Err(error) => error.to_string(),
             })
             .collect();

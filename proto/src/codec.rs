@@ -1,4 +1,5 @@
-//! Codec of all gRPC services: prost and tonic, with buffers in the size of a typical message, and a limit for the operations of a transaction.
+//! Codec of all gRPC services: prost and tonic, with buffers in the size of a typical message, and
+//! a limit for the operations of a transaction.
 
 use std::any::TypeId;
 use std::marker::PhantomData;
@@ -12,8 +13,9 @@ use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 use crate::etcdserverpb::TxnRequest;
 use crate::txn_size::{OPS_MAX, has_too_many_ops};
 
-/// Initial size of a buffer. It grows for larger messages. Each call has one buffer for each direction, and an idle watch keeps both. With tonic's
-/// default of 8 KiB, these buffers would take most of the memory of a small call.
+/// Initial size of a buffer. It grows for larger messages. Each call has one buffer for each
+/// direction, and an idle watch keeps both. With tonic's default of 8 KiB, these buffers would take
+/// most of the memory of a small call.
 const BUFFER_BYTES: usize = 1024;
 
 /// Number of encoded bytes at which a stream sends them, without waiting for more messages.
@@ -44,7 +46,10 @@ where
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        Decoder(ProstCodec::<T, U>::raw_decoder(BufferSettings::new(BUFFER_BYTES, YIELD_BYTES)))
+        Decoder(ProstCodec::<T, U>::raw_decoder(BufferSettings::new(
+            BUFFER_BYTES,
+            YIELD_BYTES,
+        )))
     }
 }
 
@@ -59,8 +64,11 @@ impl<U: Message + Default + 'static> codec::Decoder for Decoder<U> {
     fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         // The message is in one piece.
         if TypeId::of::<U>() == TypeId::of::<TxnRequest>()
-            && has_too_many_ops(message.chunk())
-                .ok_or_else(|| Status::internal("failed to decode Protobuf message: invalid field in a transaction"))?
+            && has_too_many_ops(message.chunk()).ok_or_else(|| {
+                Status::internal(
+                    "failed to decode Protobuf message: invalid field in a transaction",
+                )
+            })?
         {
             return Err(Status::invalid_argument(format!(
                 "a transaction has at most {OPS_MAX} conditions and operations"

@@ -1,25 +1,35 @@
-//! The messages and gRPC services of the network protocols: etcd's v3 API, and the protocol between members.
+//! The messages and gRPC services of the network protocols: etcd's v3 API, and the protocol between
+//! members.
 //!
-//! `make proto` generates the code in `generated/` from the .proto files beside this one, one module for each package. A test compares the packages
-//! of the client API with the table in `tests/wire.txt`, field for field. Every `bytes` field is a [`bytes::Bytes`] that shares the received frame.
-//! Other crates validate and convert the messages.
+//! `make proto` generates the code in `generated/` from the .proto files beside this one, one
+//! module for each package. A test compares the packages of the client API with the table in
+//! `tests/wire.txt`, field for field. Every `bytes` field is a [`bytes::Bytes`] that shares the
+//! received frame. Other crates validate and convert the messages.
 //!
-//! The modules are siblings because generated code refers from one package to another through `super`.
+//! The modules are siblings because generated code refers from one package to another through
+//! `super`.
 
 mod codec;
 mod txn_size;
 
-/// Descriptors of the client API (all packages but [`quoratepb`]), encoded as a `FileDescriptorSet`. gRPC reflection serves them.
+/// Descriptors of the client API (all packages but [`quoratepb`]), encoded as a
+/// `FileDescriptorSet`. gRPC reflection serves them.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/client_api.bin");
 
 /// Key-value pairs and events.
-#[expect(missing_docs, reason = "generated; names without comments explain themselves")]
+#[expect(
+    missing_docs,
+    reason = "generated; names without comments explain themselves"
+)]
 pub mod mvccpb {
     include!("generated/mvccpb.rs");
 }
 
 /// Users, roles and permissions.
-#[expect(missing_docs, reason = "generated; names without comments explain themselves")]
+#[expect(
+    missing_docs,
+    reason = "generated; names without comments explain themselves"
+)]
 pub mod authpb {
     include!("generated/authpb.rs");
 }

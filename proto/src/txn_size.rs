@@ -1,9 +1,12 @@
-//! The number of operations in an encoded transaction. A transaction with too many is refused before it is decoded.
+//! The number of operations in an encoded transaction. A transaction with too many is refused
+//! before it is decoded.
 //!
-//! An empty operation is two bytes long, and takes a hundred times as much memory after decoding. So a message of the permitted size could occupy a
-//! thread for half a second, and hundreds of megabytes.
+//! An empty operation is two bytes long, and takes a hundred times as much memory after decoding.
+//! So a message of the permitted size could occupy a thread for half a second, and hundreds of
+//! megabytes.
 
-/// Maximum number of conditions and operations of a transaction, those of nested transactions included.
+/// Maximum number of conditions and operations of a transaction, those of nested transactions
+/// included.
 pub(crate) const OPS_MAX: usize = 65_536;
 
 /// Fields of `TxnRequest`.
@@ -16,13 +19,17 @@ const REQUEST_TXN: usize = 4;
 
 /// Whether an encoded `TxnRequest` has more than [`OPS_MAX`] conditions and operations.
 ///
-/// `None`: a field is invalid, or is a group. The caller must refuse the message, because prost can decode operations behind such a field.
+/// `None`: a field is invalid, or is a group. The caller must refuse the message, because prost can
+/// decode operations behind such a field.
 pub(crate) fn has_too_many_ops(txn: &[u8]) -> Option<bool> {
     let mut ops = 0;
-    let (mut txn, mut nested) = (txn, Vec::new());
+    let mut txn = txn;
+    let mut nested = Vec::new();
     loop {
         while !txn.is_empty() {
-            let (field, Some(mut content)) = take_field(&mut txn)? else { continue };
+            let (field, Some(mut content)) = take_field(&mut txn)? else {
+                continue;
+            };
             ops += usize::from(matches!(field, COMPARE | SUCCESS | FAILURE));
             if ops > OPS_MAX {
                 return Some(true);
@@ -33,12 +40,15 @@ pub(crate) fn has_too_many_ops(txn: &[u8]) -> Option<bool> {
                 }
             }
         }
-        let Some(next) = nested.pop() else { return Some(false) };
+        let Some(next) = nested.pop() else {
+            return Some(false);
+        };
         txn = next;
     }
 }
 
-/// Takes the first field of an encoded message. Returns its number, and its content if it is a string, bytes or a message.
+/// Takes the first field of an encoded message. Returns its number, and its content if it is a
+/// string, bytes or a message.
 fn take_field<'a>(message: &mut &'a [u8]) -> Option<(usize, Option<&'a [u8]>)> {
     let mut varint = || prost::decode_length_delimiter(&mut *message).ok();
     let tag = varint()?;
@@ -67,7 +77,9 @@ mod tests {
     }
 
     fn op(request: Request) -> RequestOp {
-        RequestOp { request: Some(request) }
+        RequestOp {
+            request: Some(request),
+        }
     }
 
     #[test]
@@ -79,7 +91,13 @@ mod tests {
             ..PutRequest::default()
         };
         let mut txn = TxnRequest {
-            compare: vec![Compare { key: "k".into(), ..Compare::default() }; 3],
+            compare: vec![
+                Compare {
+                    key: "k".into(),
+                    ..Compare::default()
+                };
+                3
+            ],
             success: vec![RequestOp::default(); OPS_MAX - 4],
             failure: vec![op(Request::RequestPut(put))],
         };
@@ -90,10 +108,19 @@ mod tests {
 
     #[test]
     fn nested_transactions_are_counted() {
-        let half = TxnRequest { success: vec![RequestOp::default(); OPS_MAX / 2], ..TxnRequest::default() };
-        let one = TxnRequest { success: vec![op(Request::RequestTxn(half.clone()))], ..TxnRequest::default() };
+        let half = TxnRequest {
+            success: vec![RequestOp::default(); OPS_MAX / 2],
+            ..TxnRequest::default()
+        };
+        let one = TxnRequest {
+            success: vec![op(Request::RequestTxn(half.clone()))],
+            ..TxnRequest::default()
+        };
         assert!(!is_refused(&one));
-        let two = TxnRequest { failure: vec![op(Request::RequestTxn(half))], ..one };
+        let two = TxnRequest {
+            failure: vec![op(Request::RequestTxn(half))],
+            ..one
+        };
         assert!(is_refused(&two));
     }
 
@@ -111,7 +138,8 @@ mod tests {
     fn no_field_hides_operations() {
         let ops = [0x12, 0].repeat(OPS_MAX + 1);
         let behind_group = [&[0x7b, 0x7c][..], &ops].concat();
-        // The operation ends after the first byte of its transaction. prost only notices that at the end.
+        // The operation ends after the first byte of its transaction. prost only notices that at
+        // the end.
         let beyond_its_op = [&[0x12, 5, 0x22][..], &length(ops.len()), &ops].concat();
         for txn in [behind_group, beyond_its_op, vec![0x12, 2, 0x7b, 0x7c]] {
             assert_eq!(has_too_many_ops(&txn), None);

@@ -1,4 +1,5 @@
-//! Checks that the code in `generated/` is up to date with the .proto files. After a change, `make proto` writes it again.
+//! Checks that the code in `generated/` is up to date with the .proto files. After a change,
+//! `make proto` writes it again.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,8 +8,13 @@ use prost::Message as _;
 use prost_types::FileDescriptorSet;
 
 /// Files of the client API. gRPC reflection describes them to clients.
-const CLIENT_API: [&str; 5] =
-    ["etcd/kv.proto", "etcd/auth.proto", "etcd/rpc.proto", "etcd/v3lock.proto", "etcd/v3election.proto"];
+const CLIENT_API: [&str; 5] = [
+    "etcd/kv.proto",
+    "etcd/auth.proto",
+    "etcd/rpc.proto",
+    "etcd/v3lock.proto",
+    "etcd/v3election.proto",
+];
 /// Files of the protocol between members.
 const PEER_PROTOCOL: [&str; 1] = ["peer.proto"];
 
@@ -23,9 +29,17 @@ fn generated_code_is_current() {
         }
     }
     let stored = read(&directory);
-    assert!(stored.keys().eq(generated.keys()), "{:?} should be {:?}", stored.keys(), generated.keys());
+    assert!(
+        stored.keys().eq(generated.keys()),
+        "{:?} should be {:?}",
+        stored.keys(),
+        generated.keys()
+    );
     for (name, bytes) in &generated {
-        assert!(stored[name] == *bytes, "proto/src/generated/{name} is out of date: run `make proto`");
+        assert!(
+            stored[name] == *bytes,
+            "proto/src/generated/{name} is out of date: run `make proto`"
+        );
     }
 }
 
@@ -45,8 +59,8 @@ fn generate(root: &Path) -> BTreeMap<String, Vec<u8>> {
     files
 }
 
-/// Writes the Rust code of the files. `bytes` fields become `Bytes`: keys and values are slices of the received frame, which are cheap to clone.
-/// Decoding does not copy them.
+/// Writes the Rust code of the files. `bytes` fields become `Bytes`: keys and values are slices of
+/// the received frame, which are cheap to clone. Decoding does not copy them.
 fn write_code(files: FileDescriptorSet, directory: &Path) {
     tonic_prost_build::configure()
         .bytes(".")
@@ -61,7 +75,11 @@ fn read(directory: &Path) -> BTreeMap<String, Vec<u8>> {
     entries
         .map(|entry| {
             let path = entry.expect("a directory entry").path();
-            let name = path.file_name().expect("a name").to_string_lossy().into_owned();
+            let name = path
+                .file_name()
+                .expect("a name")
+                .to_string_lossy()
+                .into_owned();
             (name, std::fs::read(path).expect("a readable file"))
         })
         .collect()

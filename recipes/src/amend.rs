@@ -1,9 +1,10 @@
 //! Changes of an existing claim: its description, or the mode in which it holds a read-write lock.
 //!
-//! *Downgrade* to shared: the writer keeps its place and its token, and lets in the readers behind it, up to the next
-//! writer. *Upgrade* to exclusive: a writer that let readers in becomes exclusive again once none is left. A reader
-//! must be alone in the line; its claim is replaced by a writer's, with a new token. Each change is one revision, so no
-//! other client can get in between.
+//! *Downgrade* to shared: the writer keeps its place and its token, and lets in the readers behind
+//! it, up to the next writer. *Upgrade* to exclusive: a writer that let readers in becomes
+//! exclusive again once none is left. A reader must be alone in the line; its claim is replaced by
+//! a writer's, with a new token. Each change is one revision, so no other client can get in
+//! between.
 
 use bytes::Bytes;
 use model::{KeyValue, Revision, wire};
@@ -26,7 +27,11 @@ pub struct Amend {
     pub change: Amendment,
 }
 
-wire!(Amend { record, token, change });
+wire!(Amend {
+    record,
+    token,
+    change
+});
 
 /// A change of a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,12 +70,15 @@ pub enum AmendOutcome {
 impl Amend {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         match &self.change {
-            Amendment::Meta(meta) if meta.is_empty() || serde_json::from_slice::<Value>(meta).is_ok() => {}
+            Amendment::Meta(meta)
+                if meta.is_empty() || serde_json::from_slice::<Value>(meta).is_ok() => {}
             Amendment::Meta(_) => return Err(Invalid::Meta),
             Amendment::Downgrade(prefix) | Amendment::Upgrade(prefix) if prefix.is_empty() => {
                 return Err(Invalid::EmptyPrefix);
             }
-            Amendment::Downgrade(prefix) | Amendment::Upgrade(prefix) if self.record.starts_with(prefix) => {
+            Amendment::Downgrade(prefix) | Amendment::Upgrade(prefix)
+                if self.record.starts_with(prefix) =>
+            {
                 return Err(Invalid::RecordContends);
             }
             Amendment::Downgrade(_) | Amendment::Upgrade(_) => {}
@@ -83,7 +91,9 @@ impl Amend {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<AmendOutcome, L::Fault> {
-        let Some(kv) = ledger.get(&self.record)? else { return Ok(AmendOutcome::NotHeld) };
+        let Some(kv) = ledger.get(&self.record)? else {
+            return Ok(AmendOutcome::NotHeld);
+        };
         ledger.permit_claim(&kv.key, || is_record(&kv))?;
         if ledger.is_foreign(kv.lease) {
             return Ok(AmendOutcome::NotHeld);
@@ -117,8 +127,17 @@ fn finish<L: Ledger>(
 }
 
 /// The claim's place, if `kv` is this claim and holds.
-fn held<L: Ledger>(place: &Place, kv: &KeyValue, ledger: &mut L) -> Result<Option<KeyValue>, L::Fault> {
-    let Some(own) = ledger.get(&place.key(kv.lease))?.filter(|own| own.lease == kv.lease) else { return Ok(None) };
+fn held<L: Ledger>(
+    place: &Place,
+    kv: &KeyValue,
+    ledger: &mut L,
+) -> Result<Option<KeyValue>, L::Fault> {
+    let Some(own) = ledger
+        .get(&place.key(kv.lease))?
+        .filter(|own| own.lease == kv.lease)
+    else {
+        return Ok(None);
+    };
     let status = place.status(ledger, own.create_revision, &own.key)?;
     Ok(Some(own).filter(|_| status == ClaimStatus::Granted))
 }
@@ -129,16 +148,34 @@ fn downgrade<L: Ledger>(
     mut record: ClaimRecord,
     ledger: &mut L,
 ) -> Result<AmendOutcome, L::Fault> {
-    let writer = held(&Place::Writer { prefix: prefix.clone() }, &kv, ledger)?;
+    let writer = held(
+        &Place::Writer {
+            prefix: prefix.clone(),
+        },
+        &kv,
+        ledger,
+    )?;
     let Some(writer) = writer else {
-        let reader = held(&Place::Reader { prefix: prefix.clone() }, &kv, ledger)?;
+        let reader = held(
+            &Place::Reader {
+                prefix: prefix.clone(),
+            },
+            &kv,
+            ledger,
+        )?;
         return Ok(match reader {
-            Some(reader) => AmendOutcome::Amended { token: reader.create_revision, value: kv.value },
+            Some(reader) => AmendOutcome::Amended {
+                token: reader.create_revision,
+                value: kv.value,
+            },
             None => AmendOutcome::NotPossible,
         });
     };
     if record.shared.is_some() {
-        return Ok(AmendOutcome::Amended { token: writer.create_revision, value: kv.value });
+        return Ok(AmendOutcome::Amended {
+            token: writer.create_revision,
+            value: kv.value,
+        });
     }
     let shared = contender_key(&sharers(prefix), kv.lease);
     record.shared = Some(String::from_utf8_lossy(&shared).into_owned());
@@ -152,24 +189,39 @@ fn upgrade<L: Ledger>(
     mut record: ClaimRecord,
     ledger: &mut L,
 ) -> Result<AmendOutcome, L::Fault> {
-    let writer = Place::Writer { prefix: prefix.clone() };
+    let writer = Place::Writer {
+        prefix: prefix.clone(),
+    };
     if let Some(own) = held(&writer, &kv, ledger)? {
         if record.shared.take().is_none() {
-            return Ok(AmendOutcome::Amended { token: own.create_revision, value: kv.value });
+            return Ok(AmendOutcome::Amended {
+                token: own.create_revision,
+                value: kv.value,
+            });
         }
         if writer.claim_counts(ledger)?.holders > 1 {
             return Ok(AmendOutcome::NotPossible);
         }
-        // Not the key in the record, because another client of the lock can have written any key there.
+        // Not the key in the record, because another client of the lock can have written any key
+        // there.
         if let Some(marker) = ledger.get(&contender_key(&sharers(prefix), kv.lease))? {
             ledger.delete(&marker.key)?;
         }
         return finish(kv, &record, own.create_revision, ledger);
     }
-    let reader = held(&Place::Reader { prefix: prefix.clone() }, &kv, ledger)?;
+    let reader = held(
+        &Place::Reader {
+            prefix: prefix.clone(),
+        },
+        &kv,
+        ledger,
+    )?;
     let alone = writer.claim_counts(ledger)?.places == 1;
-    let Some(reader) = reader.filter(|_| alone) else { return Ok(AmendOutcome::NotPossible) };
-    let (key, revision) = (writer.key(kv.lease), ledger.revision());
+    let Some(reader) = reader.filter(|_| alone) else {
+        return Ok(AmendOutcome::NotPossible);
+    };
+    let key = writer.key(kv.lease);
+    let revision = ledger.revision();
     record.keys = vec![String::from_utf8_lossy(&key).into_owned()];
     ledger.delete(&reader.key)?;
     ledger.put(key, reader.value, kv.lease)?;

@@ -1,13 +1,15 @@
-//! Claims: a claim takes one place in one line, or one in each of several lines at once, for a session.
+//! Claims: a claim takes one place in one line, or one in each of several lines at once, for a
+//! session.
 //!
-//! - The keys alone decide which claims hold (`claim_place.rs`), through commands committed in log order. A claim on
-//!   several lines holds when each of its places does. All places are taken in one revision, so two claims never wait
-//!   for each other.
-//! - A session has one claim on a resource. A repeated request returns that claim, with its place and token unchanged.
-//!   The first repetition rewrites the record, so that [`GiveUp`](crate::GiveUp) can detect that more than one request
-//!   has returned the claim. Further ones write nothing.
-//! - The token is the create revision of the claim's first key. Tokens rise in the order of the line, and so in the
-//!   order of the grants.
+//! - The keys alone decide which claims hold (`claim_place.rs`), through commands committed in log
+//!   order. A claim on several lines holds when each of its places does. All places are taken in
+//!   one revision, so two claims never wait for each other.
+//! - A session has one claim on a resource. A repeated request returns that claim, with its place
+//!   and token unchanged. The first repetition rewrites the record, so that
+//!   [`GiveUp`](crate::GiveUp) can detect that more than one request has returned the claim.
+//!   Further ones write nothing.
+//! - The token is the create revision of the claim's first key. Tokens rise in the order of the
+//!   line, and so in the order of the grants.
 //! - A refused claim writes nothing, not even the session that would have been opened with it.
 
 use bytes::Bytes;
@@ -18,7 +20,9 @@ use crate::claim_place::place_list;
 use crate::claim_record::PLACES_MAX;
 use crate::invalid::{Invalid, check_key};
 use crate::permission::RequiredPermission;
-use crate::{ClaimRecord, ClaimStatus, Contenders, Ledger, Place, ResourceKind, Session, lists_keys};
+use crate::{
+    ClaimRecord, ClaimStatus, Contenders, Ledger, Place, ResourceKind, Session, lists_keys,
+};
 
 /// Maximum number of names under which a session holds one claim.
 pub const HOLDS_MAX: usize = 256;
@@ -33,12 +37,13 @@ pub struct Claim {
     pub session: Session,
     /// The places: at least one, each in another line.
     pub places: Vec<Place>,
-    /// Key of the record, if it is separate from the claim's keys. Claims on several lines and on read-write locks have
-    /// one. It lies below `/<namespace>/_meta/`: see [`ClaimRecord::of`].
+    /// Key of the record, if it is separate from the claim's keys. Claims on several lines and on
+    /// read-write locks have one. It lies below `/<namespace>/_meta/`: see [`ClaimRecord::of`].
     pub record: Option<Bytes>,
     /// Behaviour when the claim does not hold at once.
     pub enqueue: Enqueue,
-    /// Name of this hold, or nothing. A session that holds the claim already gets another hold with each new name.
+    /// Name of this hold, or nothing. A session that holds the claim already gets another hold with
+    /// each new name.
     pub hold: Bytes,
     /// Description of the claimant, as JSON, or nothing. An existing claim keeps its own.
     pub meta: Bytes,
@@ -46,7 +51,15 @@ pub struct Claim {
     pub is_dated: bool,
 }
 
-wire!(Claim { session, places: place_list, record, enqueue, hold, meta, is_dated });
+wire!(Claim {
+    session,
+    places: place_list,
+    record,
+    enqueue,
+    hold,
+    meta,
+    is_dated
+});
 
 /// Behaviour when another contender holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,14 +116,16 @@ pub enum ClaimOutcome {
         /// The first claim of the line.
         holder: Option<KeyValue>,
     },
-    /// The session does not exist: it expired, was closed, or was never opened. Nothing was written.
+    /// The session does not exist: it expired, was closed, or was never opened. Nothing was
+    /// written.
     SessionExpired,
     /// The session to be opened exists already and has no such claim. Nothing was written.
     SessionConflict,
-    /// The session has a different claim on this resource: in another mode, for another number of permits, or on one of
-    /// the lines. Nothing was written.
+    /// The session has a different claim on this resource: in another mode, for another number of
+    /// permits, or on one of the lines. Nothing was written.
     OtherClaim,
-    /// Another client has deleted one of the claim's keys, so the claim has to be given up. Nothing was written.
+    /// Another client has deleted one of the claim's keys, so the claim has to be given up. Nothing
+    /// was written.
     Broken,
     /// The semaphore has fewer permits than requested. Nothing was written.
     LimitExceeded {
@@ -126,7 +141,12 @@ pub enum ClaimOutcome {
 impl Claim {
     /// The key of the record.
     fn record_key(&self) -> Bytes {
-        let first = || self.places.first().map(|place| place.key(self.session.lease())).unwrap_or_default();
+        let first = || {
+            self.places
+                .first()
+                .map(|place| place.key(self.session.lease()))
+                .unwrap_or_default()
+        };
         self.record.clone().unwrap_or_else(first)
     }
 
@@ -144,18 +164,29 @@ impl Claim {
         }
         for (at, place) in self.places.iter().enumerate() {
             // A line whose prefix begins with another's counts as the same line.
-            if self.places[at + 1..].iter().any(|other| overlap(place.line(), other.line())) {
+            if self.places[at + 1..]
+                .iter()
+                .any(|other| overlap(place.line(), other.line()))
+            {
                 return Err(Invalid::PlaceTwice);
             }
         }
-        let needs_record =
-            self.places.len() > 1 || matches!(self.places[0], Place::Writer { .. } | Place::Reader { .. });
+        let needs_record = self.places.len() > 1
+            || matches!(self.places[0], Place::Writer { .. } | Place::Reader { .. });
         let opened = self.session.new_record();
         let beside = self.record.iter().chain(opened);
-        if beside.clone().any(|key| self.places.iter().any(|place| key.starts_with(place.line()))) {
+        if beside.clone().any(|key| {
+            self.places
+                .iter()
+                .any(|place| key.starts_with(place.line()))
+        }) {
             return Err(Invalid::RecordContends);
         }
-        if (needs_record && self.record.is_none()) || self.record.as_ref().is_some_and(|record| Some(record) == opened)
+        if (needs_record && self.record.is_none())
+            || self
+                .record
+                .as_ref()
+                .is_some_and(|record| Some(record) == opened)
         {
             return Err(Invalid::RecordMisplaced);
         }
@@ -180,15 +211,21 @@ impl Claim {
     }
 
     /// The existing claim.
-    fn present<L: Ledger>(&self, record: KeyValue, ledger: &mut L) -> Result<ClaimOutcome, L::Fault> {
+    fn present<L: Ledger>(
+        &self,
+        record: KeyValue,
+        ledger: &mut L,
+    ) -> Result<ClaimOutcome, L::Fault> {
         let lease = self.session.lease();
         let mut known = ClaimRecord::read(&record.value);
         if known.ended {
-            // An earlier session with the same id has left the lock taken for its lock delay. The new session has to
-            // wait like all others, but cannot join the line.
+            // An earlier session with the same id has left the lock taken for its lock delay. The
+            // new session has to wait like all others, but cannot join the line.
             let is_open = ledger.lease_ttl(lease).is_some();
             return Ok(if is_open {
-                ClaimOutcome::Busy { holder: Some(record) }
+                ClaimOutcome::Busy {
+                    holder: Some(record),
+                }
             } else {
                 ClaimOutcome::SessionExpired
             });
@@ -200,10 +237,15 @@ impl Claim {
         ledger.permit_to_take_part(&record.key)?;
         let mut claim = None;
         for place in &self.places {
-            let Some(kv) = ledger.get(&place.key(lease))?.filter(|kv| kv.lease == record.lease) else {
+            let Some(kv) = ledger
+                .get(&place.key(lease))?
+                .filter(|kv| kv.lease == record.lease)
+            else {
                 return Ok(ClaimOutcome::Broken);
             };
-            ledger.permit_claim(&kv.key, || kv.lease == lease && kind_of(place).admits(&kv.key))?;
+            ledger.permit_claim(&kv.key, || {
+                kv.lease == lease && kind_of(place).admits(&kv.key)
+            })?;
             let status = place.status(ledger, kv.create_revision, &kv.key)?;
             worse(&mut claim, (status, place, kv.create_revision));
         }
@@ -226,12 +268,23 @@ impl Claim {
             ledger.put(record.key, value.clone(), record.lease)?;
         }
         let key = self.places[0].key(lease);
-        Ok(ClaimOutcome::Claimed { claim: Claimed { key, token, lease, value, status, holder }, is_new: false })
+        Ok(ClaimOutcome::Claimed {
+            claim: Claimed {
+                key,
+                token,
+                lease,
+                value,
+                status,
+                holder,
+            },
+            is_new: false,
+        })
     }
 
     /// Creates a claim, if session and lines allow.
     fn make<L: Ledger>(&self, ledger: &mut L) -> Result<ClaimOutcome, L::Fault> {
-        let (lease, revision) = (self.session.lease(), ledger.revision());
+        let lease = self.session.lease();
+        let revision = ledger.revision();
         match (&self.session, ledger.lease_ttl(lease)) {
             (Session::Existing(_), None) => return Ok(ClaimOutcome::SessionExpired),
             (Session::New(_), Some(_)) => return Ok(ClaimOutcome::SessionConflict),
@@ -256,7 +309,9 @@ impl Claim {
             holder = first_of(place, ledger)?;
             match self.enqueue {
                 Enqueue::TryOnly => return Ok(ClaimOutcome::Busy { holder }),
-                Enqueue::Enqueue { waiting_max: Some(max) } if self.waiting(ledger)? >= max as usize => {
+                Enqueue::Enqueue {
+                    waiting_max: Some(max),
+                } if self.waiting(ledger)? >= max as usize => {
                     return Ok(ClaimOutcome::QueueFull { holder });
                 }
                 Enqueue::Enqueue { .. } => {}
@@ -264,7 +319,17 @@ impl Claim {
         }
         let value = self.write(status, ledger)?;
         let key = self.places[0].key(lease);
-        Ok(ClaimOutcome::Claimed { claim: Claimed { key, token, lease, value, status, holder }, is_new: true })
+        Ok(ClaimOutcome::Claimed {
+            claim: Claimed {
+                key,
+                token,
+                lease,
+                value,
+                status,
+                holder,
+            },
+            is_new: true,
+        })
     }
 
     /// Length of the longest queue among the lines.
@@ -298,14 +363,22 @@ impl Claim {
         for place in &self.places {
             ledger.put(place.key(lease), shown.write(), lease)?;
         }
-        let value = ClaimRecord { holds, keys: self.keys(), ..shown }.write();
+        let value = ClaimRecord {
+            holds,
+            keys: self.keys(),
+            ..shown
+        }
+        .write();
         ledger.put(record.clone(), value.clone(), lease)?;
         Ok(value)
     }
 
     fn keys(&self) -> Vec<String> {
         let lease = self.session.lease();
-        self.places.iter().map(|place| String::from_utf8_lossy(&place.key(lease)).into_owned()).collect()
+        self.places
+            .iter()
+            .map(|place| String::from_utf8_lossy(&place.key(lease)).into_owned())
+            .collect()
     }
 
     /// The requested permits of a claim on one semaphore.
@@ -352,16 +425,23 @@ fn worse<'a>(
 
 /// The outcome if a semaphore can never grant the request.
 fn exceeds<L: Ledger>(place: &Place, ledger: &mut L) -> Result<Option<ClaimOutcome>, L::Fault> {
-    let Place::Permits { limit, permits, .. } = place else { return Ok(None) };
+    let Place::Permits { limit, permits, .. } = place else {
+        return Ok(None);
+    };
     Ok(match Contenders::limit(ledger, limit)? {
         None => Some(ClaimOutcome::NoLimit),
-        Some(known) if known.limit < *permits => Some(ClaimOutcome::LimitExceeded { limit: known.limit }),
+        Some(known) if known.limit < *permits => {
+            Some(ClaimOutcome::LimitExceeded { limit: known.limit })
+        }
         Some(_) => None,
     })
 }
 
 /// The first key in the line of a place.
-pub(crate) fn first_of<L: Ledger>(place: &Place, ledger: &mut L) -> Result<Option<KeyValue>, L::Fault> {
+pub(crate) fn first_of<L: Ledger>(
+    place: &Place,
+    ledger: &mut L,
+) -> Result<Option<KeyValue>, L::Fault> {
     match ledger.contenders(place.line())?.head().cloned() {
         Some(head) => ledger.get(&head.key),
         None => Ok(None),

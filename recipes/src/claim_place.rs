@@ -1,5 +1,5 @@
-//! Places of claims in lines, and the rule that decides whether a place holds. The state machine decides by it, and
-//! members wake waiting requests by it.
+//! Places of claims in lines, and the rule that decides whether a place holds. The state machine
+//! decides by it, and members wake waiting requests by it.
 //!
 //! | line | keys | holds |
 //! |---|---|---|
@@ -7,10 +7,11 @@
 //! | read-write lock | `<prefix>read/<lease>`, `<prefix>write/<lease>` | a writer that is the oldest of all; readers older than every writer |
 //! | semaphore | `<prefix><lease>` | those at the front that fit within the limit together |
 //!
-//! The first two are the layouts of etcd's own clients, which therefore stand in the same lines. They order a
-//! read-write lock by mod revision, so its keys are never rewritten. A writer that lets readers in keeps its key, and
-//! so its place before waiting writers. A separate key `<prefix>shared/<lease>` marks it. etcd's readers still see a
-//! writer: they wait longer than necessary, which is safe.
+//! The first two are the layouts of etcd's own clients, which therefore stand in the same lines.
+//! They order a read-write lock by mod revision, so its keys are never rewritten. A writer that
+//! lets readers in keeps its key, and so its place before waiting writers. A separate key
+//! `<prefix>shared/<lease>` marks it. etcd's readers still see a writer: they wait longer than
+//! necessary, which is safe.
 //!
 //! In every kind of line the holders are at the front: no place behind a waiting one holds.
 
@@ -64,14 +65,14 @@ pub enum ClaimStatus {
     Granted,
     /// It waits.
     Queued {
-        /// Number of places before it in the line, holders included. It is at least one, unless a semaphore has fewer
-        /// permits than requested.
+        /// Number of places before it in the line, holders included. It is at least one, unless a
+        /// semaphore has fewer permits than requested.
         ahead: usize,
     },
 }
 
-/// The state that decides about places. The state machine reads it from its ledger; members that serve waiting requests
-/// keep a copy.
+/// The state that decides about places. The state machine reads it from its ledger; members that
+/// serve waiting requests keep a copy.
 pub trait Contenders {
     /// A local failure.
     type Fault;
@@ -103,10 +104,13 @@ impl<L: Ledger> Contenders for L {
     }
 }
 
-/// The key of a session's claim: the prefix and the lease in lower-case hexadecimal without padding, as etcd's clients write it.
+/// The key of a session's claim: the prefix and the lease in lower-case hexadecimal without
+/// padding, as etcd's clients write it.
 #[must_use]
 pub fn contender_key(prefix: &[u8], lease: LeaseId) -> Bytes {
-    [prefix, format!("{:x}", lease.get()).as_bytes()].concat().into()
+    [prefix, format!("{:x}", lease.get()).as_bytes()]
+        .concat()
+        .into()
 }
 
 /// Prefix of the keys of a read-write lock's writers.
@@ -154,7 +158,9 @@ impl Place {
     pub fn lines(&self) -> Vec<Bytes> {
         match self {
             Self::Mutex { prefix } | Self::Permits { prefix, .. } => vec![prefix.clone()],
-            Self::Writer { prefix } | Self::Reader { prefix } => vec![prefix.clone(), writers(prefix), sharers(prefix)],
+            Self::Writer { prefix } | Self::Reader { prefix } => {
+                vec![prefix.clone(), writers(prefix), sharers(prefix)]
+            }
         }
     }
 
@@ -173,22 +179,34 @@ impl Place {
             Self::Mutex { prefix } => lines.line(prefix)?.ahead_of(create_revision, key),
             Self::Writer { prefix } => rank(lines, prefix, create_revision, key)?,
             Self::Reader { prefix } => match barring_writer(lines, prefix)? {
-                Some(writer) if (writer.create_revision, &writer.key[..]) < (create_revision, key) => {
+                Some(writer)
+                    if (writer.create_revision, &writer.key[..]) < (create_revision, key) =>
+                {
                     rank(lines, prefix, create_revision, key)?
                 }
                 Some(_) | None => 0,
             },
-            Self::Permits { prefix, limit, permits } => {
+            Self::Permits {
+                prefix,
+                limit,
+                permits,
+            } => {
                 let limit = lines.limit(limit)?.unwrap_or_default();
                 let line = lines.line(prefix)?;
                 let through = line.weight_ahead_of(create_revision, key) + u64::from(*permits);
                 if create_revision <= limit.settled() || through <= u64::from(limit.limit) {
                     return Ok(ClaimStatus::Granted);
                 }
-                return Ok(ClaimStatus::Queued { ahead: line.ahead_of(create_revision, key) });
+                return Ok(ClaimStatus::Queued {
+                    ahead: line.ahead_of(create_revision, key),
+                });
             }
         };
-        Ok(if ahead == 0 { ClaimStatus::Granted } else { ClaimStatus::Queued { ahead } })
+        Ok(if ahead == 0 {
+            ClaimStatus::Granted
+        } else {
+            ClaimStatus::Queued { ahead }
+        })
     }
 
     /// The number of places in the line, and of those that hold.
@@ -200,20 +218,28 @@ impl Place {
         match self {
             Self::Mutex { prefix } => {
                 let places = lines.line(prefix)?.len();
-                Ok(ClaimCounts { places, holders: places.min(1) })
+                Ok(ClaimCounts {
+                    places,
+                    holders: places.min(1),
+                })
             }
             Self::Writer { prefix } | Self::Reader { prefix } => {
                 let places = lines.line(prefix)?.len() - lines.line(&sharers(prefix))?.len();
                 let holders = match barring_writer(lines, prefix)? {
                     None => places,
-                    Some(writer) => rank(lines, prefix, writer.create_revision, &writer.key)?.max(1),
+                    Some(writer) => {
+                        rank(lines, prefix, writer.create_revision, &writer.key)?.max(1)
+                    }
                 };
                 Ok(ClaimCounts { places, holders })
             }
             Self::Permits { prefix, limit, .. } => {
                 let limit = lines.limit(limit)?.unwrap_or_default();
                 let line = lines.line(prefix)?;
-                Ok(ClaimCounts { places: line.len(), holders: limit.holders(line) })
+                Ok(ClaimCounts {
+                    places: line.len(),
+                    holders: limit.holders(line),
+                })
             }
         }
     }
@@ -222,7 +248,12 @@ impl Place {
         if self.line().is_empty() {
             return Err(Invalid::EmptyPrefix);
         }
-        if let Self::Permits { prefix, limit, permits } = self {
+        if let Self::Permits {
+            prefix,
+            limit,
+            permits,
+        } = self
+        {
             check_key(limit)?;
             if limit.starts_with(prefix) {
                 return Err(Invalid::RecordContends);
@@ -241,7 +272,10 @@ pub(crate) mod place_list {
 
     pub(crate) fn put(places: &[Place], out: &mut BytesMut) {
         u8::try_from(places.len()).unwrap_or(u8::MAX).put(out);
-        places.iter().take(u8::MAX.into()).for_each(|place| place.put(out));
+        places
+            .iter()
+            .take(u8::MAX.into())
+            .for_each(|place| place.put(out));
     }
 
     pub(crate) fn get(from: &mut Bytes) -> Result<Vec<Place>, CodecError> {
@@ -270,8 +304,8 @@ impl ClaimCounts {
     }
 }
 
-/// Number of places before this one in the line of a read-write lock. The keys by which writers let readers in are no
-/// places.
+/// Number of places before this one in the line of a read-write lock. The keys by which writers let
+/// readers in are no places.
 fn rank<L: Contenders>(
     lines: &mut L,
     prefix: &Bytes,
@@ -284,10 +318,19 @@ fn rank<L: Contenders>(
 }
 
 /// The first writer of a read-write lock that does not let in the readers behind it.
-fn barring_writer<L: Contenders>(lines: &mut L, prefix: &Bytes) -> Result<Option<Contender>, L::Fault> {
-    let (sharers, writers) = (sharers(prefix), writers(prefix));
-    let sharer = lines.line(&sharers)?.head().map(|sharer| sharer.key.slice(sharers.len()..));
+fn barring_writer<L: Contenders>(
+    lines: &mut L,
+    prefix: &Bytes,
+) -> Result<Option<Contender>, L::Fault> {
+    let sharers = sharers(prefix);
+    let writers = writers(prefix);
+    let sharer = lines
+        .line(&sharers)?
+        .head()
+        .map(|sharer| sharer.key.slice(sharers.len()..));
     let line = lines.line(&writers)?;
-    let shares = line.head().is_some_and(|first| Some(&first.key[writers.len()..]) == sharer.as_deref());
+    let shares = line
+        .head()
+        .is_some_and(|first| Some(&first.key[writers.len()..]) == sharer.as_deref());
     Ok(line.nth(usize::from(shares)).cloned())
 }

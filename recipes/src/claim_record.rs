@@ -1,8 +1,9 @@
 //! The value of a claim's record: JSON for people and tools, written only by commands.
 //!
-//! The record of a claim on one line is the claim's own key. It is a separate key on the same lease if the claim has
-//! several keys, or if its key must not be rewritten (the order in a read-write lock depends on that). Then it lists
-//! the claim's keys, and lies below `/<namespace>/_meta/rw-locks/` or `/<namespace>/_meta/lock-sets/`.
+//! The record of a claim on one line is the claim's own key. It is a separate key on the same lease
+//! if the claim has several keys, or if its key must not be rewritten (the order in a read-write
+//! lock depends on that). Then it lists the claim's keys, and lies below
+//! `/<namespace>/_meta/rw-locks/` or `/<namespace>/_meta/lock-sets/`.
 //!
 //! Other clients may write anything there. Unreadable values count as empty.
 
@@ -17,8 +18,12 @@ use crate::stored_json::number_after;
 /// Maximum number of places of one claim.
 pub const PLACES_MAX: usize = 64;
 
-/// Bound of a record. The largest one has 256 holds, 64 keys with escaped names, and 4096 bytes of `meta`.
-pub(crate) const CLAIM_BOUND: RecordBound = RecordBound { bytes: 256 * 1024, values: 4096 };
+/// Bound of a record. The largest one has 256 holds, 64 keys with escaped names, and 4096 bytes of
+/// `meta`.
+pub(crate) const CLAIM_BOUND: RecordBound = RecordBound {
+    bytes: 256 * 1024,
+    values: 4096,
+};
 
 /// Beginning of the value of a lock that stays taken: [`crate::is_ended`] reads no further.
 pub(crate) const ENDED: &[u8] = b"{\"ended\":true";
@@ -29,7 +34,8 @@ const PERMITS: &[u8] = b"{\"permits\":";
 /// Content of a claim's record. The order of the fields is that in the value.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClaimRecord {
-    /// Whether the claim outlives its session (`lock_delay.rs`): the lock is taken, but no session holds it.
+    /// Whether the claim outlives its session (`lock_delay.rs`): the lock is taken, but no session
+    /// holds it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ended: bool,
     /// Number of a semaphore's permits that the claim takes.
@@ -41,8 +47,8 @@ pub struct ClaimRecord {
     /// Time of the claim in milliseconds since 1970, if it had to wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queued_at: Option<u64>,
-    /// Names under which the session holds the claim; the unnamed hold is an empty text. An empty list means the
-    /// unnamed hold alone.
+    /// Names under which the session holds the claim; the unnamed hold is an empty text. An empty
+    /// list means the unnamed hold alone.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holds: Vec<String>,
     /// The claim's keys, if the record is separate.
@@ -57,28 +63,45 @@ pub struct ClaimRecord {
 }
 
 impl ClaimRecord {
-    /// Parses a value. No claim has more than [`PLACES_MAX`] keys, so a value that lists more counts as unreadable.
+    /// Parses a value. No claim has more than [`PLACES_MAX`] keys, so a value that lists more
+    /// counts as unreadable.
     #[must_use]
     pub fn read(value: &[u8]) -> Self {
-        let record = CLAIM_BOUND.read(value).filter(|record: &Self| record.keys.len() <= PLACES_MAX);
-        record.unwrap_or_else(|| Self { ended: value.starts_with(ENDED), ..Self::default() })
+        let record = CLAIM_BOUND
+            .read(value)
+            .filter(|record: &Self| record.keys.len() <= PLACES_MAX);
+        record.unwrap_or_else(|| Self {
+            ended: value.starts_with(ENDED),
+            ..Self::default()
+        })
     }
 
-    /// Parses the record in a key. Only a separate record [lists other keys](lists_keys): each client of a lock or an election chooses
-    /// the value of its own key.
+    /// Parses the record in a key. Only a separate record [lists other keys](lists_keys): each
+    /// client of a lock or an election chooses the value of its own key.
     #[must_use]
     pub fn of(kv: &KeyValue) -> Self {
         let record = Self::read(&kv.value);
-        if lists_keys(&kv.key) { record } else { Self { keys: Vec::new(), shared: None, ..record } }
+        if lists_keys(&kv.key) {
+            record
+        } else {
+            Self {
+                keys: Vec::new(),
+                shared: None,
+                ..record
+            }
+        }
     }
 
-    /// The value of the record. It is empty when all fields are, like the value that etcd's clients write.
+    /// The value of the record. It is empty when all fields are, like the value that etcd's clients
+    /// write.
     #[must_use]
     pub fn write(&self) -> Bytes {
         if *self == Self::default() {
             return Bytes::new();
         }
-        serde_json::to_vec(self).expect("texts, numbers and JSON are always JSON").into()
+        serde_json::to_vec(self)
+            .expect("texts, numbers and JSON are always JSON")
+            .into()
     }
 
     /// Number of names under which the session holds the claim.
@@ -89,7 +112,11 @@ impl ClaimRecord {
 
     /// Whether `name` is among the holds.
     pub(crate) fn is_held_as(&self, name: &str) -> bool {
-        if self.holds.is_empty() { name.is_empty() } else { self.holds.iter().any(|hold| hold == name) }
+        if self.holds.is_empty() {
+            name.is_empty()
+        } else {
+            self.holds.iter().any(|hold| hold == name)
+        }
     }
 
     /// Adds a hold, which must be new.
@@ -108,16 +135,21 @@ impl ClaimRecord {
 
     /// The holds of a claim that is created under `name`.
     pub(crate) fn first_hold(name: &str) -> Vec<String> {
-        if name.is_empty() { Vec::new() } else { vec![name.to_owned()] }
+        if name.is_empty() {
+            Vec::new()
+        } else {
+            vec![name.to_owned()]
+        }
     }
 }
 
-/// Whether a key is in a folder for separate records of claims. A release deletes the keys that such a record lists. So only the recipes of
-/// claims and root write it on a lease.
+/// Whether a key is in a folder for separate records of claims. A release deletes the keys that
+/// such a record lists. So only the recipes of claims and root write it on a lease.
 #[must_use]
 pub fn lists_keys(key: &[u8]) -> bool {
-    namespace_of(key)
-        .is_some_and(|(_, rest)| rest.starts_with(b"_meta/rw-locks/") || rest.starts_with(b"_meta/lock-sets/"))
+    namespace_of(key).is_some_and(|(_, rest)| {
+        rest.starts_with(b"_meta/rw-locks/") || rest.starts_with(b"_meta/lock-sets/")
+    })
 }
 
 /// Number of permits that a claim with this value takes; one, unless it names a number.
@@ -146,30 +178,61 @@ mod tests {
         let written = r#"{"permits":3,"held_at":7,"holds":["","a"],"keys":["k\""],"shared":"s","meta":{"pod":"a"}}"#;
         assert_eq!(record.write(), written);
         assert_eq!(ClaimRecord::read(&record.write()), record);
-        for foreign in [&b""[..], b"text", b"[]", b"7", b"\xff", br#"{"permits":"x"}"#] {
+        for foreign in [
+            &b""[..],
+            b"text",
+            b"[]",
+            b"7",
+            b"\xff",
+            br#"{"permits":"x"}"#,
+        ] {
             assert_eq!(ClaimRecord::read(foreign), ClaimRecord::default());
         }
-        let with = |keys| ClaimRecord { keys: vec!["k".into(); keys], ..ClaimRecord::default() };
-        assert_eq!(ClaimRecord::read(&with(PLACES_MAX).write()), with(PLACES_MAX));
-        assert_eq!(ClaimRecord::read(&with(PLACES_MAX + 1).write()), ClaimRecord::default());
+        let with = |keys| ClaimRecord {
+            keys: vec!["k".into(); keys],
+            ..ClaimRecord::default()
+        };
+        assert_eq!(
+            ClaimRecord::read(&with(PLACES_MAX).write()),
+            with(PLACES_MAX)
+        );
+        assert_eq!(
+            ClaimRecord::read(&with(PLACES_MAX + 1).write()),
+            ClaimRecord::default()
+        );
     }
 
     #[test]
     fn a_weight_is_at_least_one_and_read_from_the_front() {
-        let record = ClaimRecord { permits: Some(41), meta: Some(serde_json::json!({})), ..ClaimRecord::default() };
+        let record = ClaimRecord {
+            permits: Some(41),
+            meta: Some(serde_json::json!({})),
+            ..ClaimRecord::default()
+        };
         assert_eq!(weight_of(&record.write()), 41);
-        for value in [&b""[..], b"x", b"{\"permits\":", b"{\"permits\":0}", b"{\"permits\":99999999999}", b"{\"a\":7}"]
-        {
+        for value in [
+            &b""[..],
+            b"x",
+            b"{\"permits\":",
+            b"{\"permits\":0}",
+            b"{\"permits\":99999999999}",
+            b"{\"a\":7}",
+        ] {
             assert_eq!(weight_of(value), 1);
         }
         let padded = [PERMITS, &[b'0'; 100][..], &b"7}"[..]].concat();
-        assert_eq!(weight_of(&padded), 1, "a long number is not read to its end");
+        assert_eq!(
+            weight_of(&padded),
+            1,
+            "a long number is not read to its end"
+        );
     }
 
     #[test]
     fn only_lock_sets_and_read_write_locks_have_separate_records() {
         use crate::ResourceKind;
-        let is_separate = |kind: &ResourceKind| lists_keys(format!("/a/_meta/{}/x/1", kind.folder()).as_bytes());
+        let is_separate =
+            |kind: &ResourceKind| lists_keys(format!("/a/_meta/{}/x/1", kind.folder()).as_bytes());
         let kinds: Vec<_> = ResourceKind::ALL.into_iter().filter(is_separate).collect();
         assert_eq!(kinds, [ResourceKind::LockSets, ResourceKind::RwLocks]);
     }
@@ -179,7 +242,14 @@ mod tests {
         let mut record = ClaimRecord::default();
         assert!(record.is_held_as("") && !record.is_held_as("a"));
         record.add_hold("a");
-        assert_eq!((record.hold_count(), record.is_held_as(""), record.is_held_as("a")), (2, true, true));
+        assert_eq!(
+            (
+                record.hold_count(),
+                record.is_held_as(""),
+                record.is_held_as("a")
+            ),
+            (2, true, true)
+        );
         assert!(record.drop_hold(""));
         assert_eq!(record.hold_count(), 1);
         assert!(!record.drop_hold("a"));

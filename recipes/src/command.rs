@@ -1,26 +1,29 @@
 //! The table of all recipes: the tag of each in the log, its command, and its outcome.
 //!
-//! A new recipe is a type with `check` and `apply`, a `wire!` table for its fields, and a row here. `needs` names the
-//! right that any proposer of the command needs. A command for one session has `permission` instead. Tags are never reused. They come in ranges: locks and sessions 1 to 19, elections 20 to 24, synchronisers 25 to 49,
-//! configuration 50 to 69, HTTP 70 to 79.
+//! A new recipe is a type with `check` and `apply`, a `wire!` table for its fields, and a row here.
+//! `needs` names the right that any proposer of the command needs. A command for one session has
+//! `permission` instead. Tags are never reused. They come in ranges: locks and sessions 1 to 19,
+//! elections 20 to 24, synchronisers 25 to 49, configuration 50 to 69, HTTP 70 to 79.
 
 use bytes::Bytes;
 use model::{CodecError, KeyRange, Right, Wire, wire};
 
 use crate::config::{
-    AckOutcome, Acknowledge, ControlOutcome, ControlRollout, EditDraft, EditOutcome, EndWait, LabelOutcome, MoveLabel,
-    Publish, PublishOutcome, WaitOutcome,
+    AckOutcome, Acknowledge, ControlOutcome, ControlRollout, EditDraft, EditOutcome, EndWait,
+    LabelOutcome, MoveLabel, Publish, PublishOutcome, WaitOutcome,
 };
 use crate::sync::{
-    Announce, AnnounceOutcome, Arrive, ArriveOutcome, CountDown, CounterOutcome, DropLatch, Enter, EnterOutcome,
-    FillVacancy, HoldBarrier, HoldOutcome, Increment, Join, JoinOutcome, LatchOutcome, Leave, LeaveOutcome, Nominate,
-    NominateOutcome, ScheduleOutcome, Send, SetCounter, SetLatch, SetSchedule, Settle, SettleOutcome, StepDown,
-    StepDownOutcome, Take, TakeOutcome, Tick,
+    Announce, AnnounceOutcome, Arrive, ArriveOutcome, CountDown, CounterOutcome, DropLatch, Enter,
+    EnterOutcome, FillVacancy, HoldBarrier, HoldOutcome, Increment, Join, JoinOutcome,
+    LatchOutcome, Leave, LeaveOutcome, Nominate, NominateOutcome, ScheduleOutcome, Send,
+    SetCounter, SetLatch, SetSchedule, Settle, SettleOutcome, StepDown, StepDownOutcome, Take,
+    TakeOutcome, Tick,
 };
 use crate::{
-    Amend, AmendOutcome, Campaign, Claim, ClaimOutcome, GiveUp, GiveUpOutcome, Idempotent, IdempotentOutcome, Invalid,
-    Ledger, LimitOutcome, Notify, NotifyOutcome, OpenChosenSession, OpenSession, Proclaim, ProclaimOutcome,
-    PutExpiring, PutExpiringOutcome, Release, ReleaseOutcome, RequiredPermission, SessionOutcome, SetLimit, TakeBack,
+    Amend, AmendOutcome, Campaign, Claim, ClaimOutcome, GiveUp, GiveUpOutcome, Idempotent,
+    IdempotentOutcome, Invalid, Ledger, LimitOutcome, Notify, NotifyOutcome, OpenChosenSession,
+    OpenSession, Proclaim, ProclaimOutcome, PutExpiring, PutExpiringOutcome, Release,
+    ReleaseOutcome, RequiredPermission, SessionOutcome, SetLimit, TakeBack,
 };
 
 /// The command of one recipe.
@@ -37,14 +40,15 @@ pub trait Recipe: Wire + Into<Command> {
 
 macro_rules! recipes {
     ($($(#[$doc:meta])* $tag:literal $name:ident $(needs $right:ident)? -> $outcome:ty,)+) => {
-        /// The command of any recipe. A changed behaviour arrives as a new variant, never as a new meaning of an old
-        /// one.
+        /// The command of any recipe. A changed behaviour arrives as a new variant, never as a new
+        /// meaning of an old one.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Command {
             $($(#[$doc])* $name($name),)+
         }
 
-        /// Result of a command. It is equal on all members and never sent: each member gets it by applying the command.
+        /// Result of a command. It is equal on all members and never sent: each member gets it by
+        /// applying the command.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Outcome {
             /// The command is invalid in any state. Nothing was written.
@@ -103,7 +107,8 @@ macro_rules! recipes {
             }
         }
 
-        /// Executes a command on `ledger`. Outcome and writes depend on the command and the ledger alone.
+        /// Executes a command on `ledger`. Outcome and writes depend on the command and the ledger
+        /// alone.
         ///
         /// # Errors
         ///
@@ -214,11 +219,18 @@ impl Command {
         Wire::decode(input)
     }
 
-    /// Whether the command in `encoded` releases something that other clients may wait for: a claim, a place in a
-    /// barrier, a message on loan, a candidacy. Nothing is decoded.
+    /// Whether the command in `encoded` releases something that other clients may wait for: a
+    /// claim, a place in a barrier, a message on loan, a candidacy. Nothing is decoded.
     #[must_use]
     pub fn is_release(encoded: &[u8]) -> bool {
-        const RELEASES: [u8; 6] = [Release::TAG, GiveUp::TAG, TakeBack::TAG, Leave::TAG, Settle::TAG, StepDown::TAG];
+        const RELEASES: [u8; 6] = [
+            Release::TAG,
+            GiveUp::TAG,
+            TakeBack::TAG,
+            Leave::TAG,
+            Settle::TAG,
+            StepDown::TAG,
+        ];
         encoded.first().is_some_and(|tag| RELEASES.contains(tag))
     }
 
@@ -256,7 +268,11 @@ impl Command {
     pub fn indexed_ranges(&self) -> Vec<KeyRange> {
         let range = |prefix: &Bytes| KeyRange::prefix(prefix.clone());
         match self {
-            Self::Claim(claim) => claim.places.iter().map(|place| range(place.line())).collect(),
+            Self::Claim(claim) => claim
+                .places
+                .iter()
+                .map(|place| range(place.line()))
+                .collect(),
             Self::Take(take) => vec![range(&take.messages), range(&take.holds)],
             Self::SetLimit(SetLimit { prefix, .. })
             | Self::Campaign(Campaign { prefix, .. })
@@ -267,7 +283,11 @@ impl Command {
             | Self::Nominate(Nominate { prefix, .. })
             | Self::StepDown(StepDown { prefix, .. })
             | Self::FillVacancy(FillVacancy { prefix }) => vec![range(prefix)],
-            Self::Idempotent(once) => once.command.as_deref().map(Self::indexed_ranges).unwrap_or_default(),
+            Self::Idempotent(once) => once
+                .command
+                .as_deref()
+                .map(Self::indexed_ranges)
+                .unwrap_or_default(),
             _ => Vec::new(),
         }
     }
@@ -282,8 +302,8 @@ impl Command {
         }
     }
 
-    /// Whether the command takes a message from a queue. Quotas do not apply to it: it writes a temporary key, but
-    /// clients need it to empty the queue.
+    /// Whether the command takes a message from a queue. Quotas do not apply to it: it writes a
+    /// temporary key, but clients need it to empty the queue.
     #[must_use]
     pub fn takes_message(&self) -> bool {
         match self {

@@ -1,16 +1,17 @@
-//! Leader election in the layout of etcd's own: each candidate has a key `<prefix><lease in hex>`, attached to its
-//! lease. The candidate with the lowest create revision leads; that revision is the term, and the key's value is the
-//! leader's proclamation.
+//! Leader election in the layout of etcd's own: each candidate has a key `<prefix><lease in hex>`,
+//! attached to its lease. The candidate with the lowest create revision leads; that revision is the
+//! term, and the key's value is the leader's proclamation.
 //!
-//! - A candidacy is a claim, so it stands in a line like a claim on a mutex ([`crate::Queue`]), and leaves it when its
-//!   session ends.
-//! - The value stays raw, because etcd's clients read it. Facts about it, such as its media type, are in a separate
-//!   record on the same lease, written in the same revision. The record is valid while the `mod_revision` of both is
-//!   equal, so an old record never describes a value that another client has proclaimed.
+//! - A candidacy is a claim, so it stands in a line like a claim on a mutex ([`crate::Queue`]), and
+//!   leaves it when its session ends.
+//! - The value stays raw, because etcd's clients read it. Facts about it, such as its media type,
+//!   are in a separate record on the same lease, written in the same revision. The record is valid
+//!   while the `mod_revision` of both is equal, so an old record never describes a value that
+//!   another client has proclaimed.
 //! - Proclaiming requires the term, so a former leader changes nothing.
-//! - The first repeated request for a candidacy rewrites its key, as with any claim, so that [`crate::GiveUp`] can
-//!   detect that several requests have returned it. Requests without `about` are exempt: they come from etcd's clients,
-//!   which may count revisions.
+//! - The first repeated request for a candidacy rewrites its key, as with any claim, so that
+//!   [`crate::GiveUp`] can detect that several requests have returned it. Requests without `about`
+//!   are exempt: they come from etcd's clients, which may count revisions.
 
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, Revision, wire};
@@ -19,7 +20,10 @@ use crate::claim::first_of;
 use crate::invalid::{Invalid, check_key};
 use crate::permission::{Owner, RequiredPermission};
 use crate::sync::write;
-use crate::{ClaimOutcome, ClaimStatus, Claimed, Ledger, Place, ResourceKind, Session, contender_key, lists_keys};
+use crate::{
+    ClaimOutcome, ClaimStatus, Claimed, Ledger, Place, ResourceKind, Session, contender_key,
+    lists_keys,
+};
 
 /// Makes a session a candidate, or changes the value of its candidacy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +38,12 @@ pub struct Campaign {
     pub about: Option<ValueMetadata>,
 }
 
-wire!(Campaign { prefix, session, value, about });
+wire!(Campaign {
+    prefix,
+    session,
+    value,
+    about
+});
 
 /// Record with facts about a candidate's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +69,12 @@ pub struct Proclaim {
     pub about: Option<ValueMetadata>,
 }
 
-wire!(Proclaim { prefix, term, value, about });
+wire!(Proclaim {
+    prefix,
+    term,
+    value,
+    about
+});
 
 /// Outcome of [`Proclaim`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,13 +92,17 @@ pub enum ProclaimOutcome {
 }
 
 impl ValueMetadata {
-    /// Writes the record for the value that the candidate of `lease` gets in this revision. An older record does not
-    /// describe that value.
+    /// Writes the record for the value that the candidate of `lease` gets in this revision. An
+    /// older record does not describe that value.
     fn write<L: Ledger>(&self, lease: LeaseId, ledger: &mut L) -> Result<(), L::Fault> {
         if self.value.is_empty() {
             return Ok(());
         }
-        ledger.put(contender_key(&self.prefix, lease), self.value.clone(), lease)
+        ledger.put(
+            contender_key(&self.prefix, lease),
+            self.value.clone(),
+            lease,
+        )
     }
 }
 
@@ -96,9 +114,14 @@ impl Campaign {
         self.place().check(self.session.lease())?;
         self.session.check()?;
         check_about(self.about.as_ref(), &self.prefix)?;
-        let described = self.about.as_ref().map(|about| contender_key(&about.prefix, self.session.lease()));
+        let described = self
+            .about
+            .as_ref()
+            .map(|about| contender_key(&about.prefix, self.session.lease()));
         let opened = self.session.new_record();
-        if opened.is_some_and(|record| record.starts_with(&self.prefix) || Some(record) == described.as_ref()) {
+        if opened.is_some_and(|record| {
+            record.starts_with(&self.prefix) || Some(record) == described.as_ref()
+        }) {
             return Err(Invalid::RecordContends);
         }
         Ok(())
@@ -109,13 +132,19 @@ impl Campaign {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ClaimOutcome, L::Fault> {
-        let (lease, place) = (self.session.lease(), self.place());
+        let lease = self.session.lease();
+        let place = self.place();
         let key = place.key(lease);
         let present = ledger.get(&key)?;
-        let is_own = present.as_ref().is_none_or(|candidacy| candidacy.lease == lease);
+        let is_own = present
+            .as_ref()
+            .is_none_or(|candidacy| candidacy.lease == lease);
         ledger.permit_claim(&key, || is_own && ResourceKind::Elections.admits(&key))?;
         let is_settled = match &present {
-            Some(candidacy) => (is_known(candidacy) || self.about.is_none()) && self.has_value(candidacy, ledger)?,
+            Some(candidacy) => {
+                (is_known(candidacy) || self.about.is_none())
+                    && self.has_value(candidacy, ledger)?
+            }
             None => false,
         };
         let is_open = ledger.lease_ttl(lease).is_some();
@@ -125,7 +154,9 @@ impl Campaign {
             (Session::Existing(_), None) | (_, Some(_)) if is_open || is_settled => {}
             (Session::Existing(_), None) | (_, Some(_)) => return Ok(ClaimOutcome::SessionExpired),
         }
-        let token = present.as_ref().map_or(ledger.revision(), |candidacy| candidacy.create_revision);
+        let token = present
+            .as_ref()
+            .map_or(ledger.revision(), |candidacy| candidacy.create_revision);
         let status = place.status(ledger, token, &key)?;
         let holder = match status {
             ClaimStatus::Granted => None,
@@ -136,20 +167,36 @@ impl Campaign {
         }
         if !is_settled {
             ledger.put(key.clone(), self.value.clone(), lease)?;
-            self.about.as_ref().map_or(Ok(()), |about| about.write(lease, ledger))?;
+            self.about
+                .as_ref()
+                .map_or(Ok(()), |about| about.write(lease, ledger))?;
         }
-        let claim = Claimed { key, token, lease, value: self.value.clone(), status, holder };
-        Ok(ClaimOutcome::Claimed { claim, is_new: present.is_none() })
+        let claim = Claimed {
+            key,
+            token,
+            lease,
+            value: self.value.clone(),
+            status,
+            holder,
+        };
+        Ok(ClaimOutcome::Claimed {
+            claim,
+            is_new: present.is_none(),
+        })
     }
 
     /// The place of a candidacy in the line.
     fn place(&self) -> Place {
-        Place::Mutex { prefix: self.prefix.clone() }
+        Place::Mutex {
+            prefix: self.prefix.clone(),
+        }
     }
 
     /// Whether a candidacy has this value and this record.
     fn has_value<L: Ledger>(&self, candidacy: &KeyValue, ledger: &L) -> Result<bool, L::Fault> {
-        let Some(about) = &self.about else { return Ok(candidacy.value == self.value) };
+        let Some(about) = &self.about else {
+            return Ok(candidacy.value == self.value);
+        };
         let record = ledger.get(&contender_key(&about.prefix, self.session.lease()))?;
         let record = record.filter(|record| record.mod_revision == candidacy.mod_revision);
         let is_described = record.map(|record| record.value).unwrap_or_default() == about.value;
@@ -180,8 +227,15 @@ impl Proclaim {
                 ledger.permit_claim(&leader.key, || {
                     leader.lease.is_some() && ResourceKind::Elections.admits(&leader.key)
                 })?;
-                let leader = write(ledger, Some(&leader), leader.key.clone(), self.value.clone(), leader.lease)?;
-                // A candidate without a lease was written by another client; a record of it would never be deleted.
+                let leader = write(
+                    ledger,
+                    Some(&leader),
+                    leader.key.clone(),
+                    self.value.clone(),
+                    leader.lease,
+                )?;
+                // A candidate without a lease was written by another client; a record of it would
+                // never be deleted.
                 if let Some(about) = self.about.as_ref().filter(|_| leader.lease.is_some()) {
                     about.write(leader.lease, ledger)?;
                 }

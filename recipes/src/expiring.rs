@@ -1,7 +1,8 @@
-//! Keys that expire: a key is written together with a lease of its own, if it meets the writer's conditions.
+//! Keys that expire: a key is written together with a lease of its own, if it meets the writer's
+//! conditions.
 //!
-//! The lease ends in the revision in which the key is deleted or moves to another lease. So a later write without a TTL
-//! makes the key permanent.
+//! The lease ends in the revision in which the key is deleted or moves to another lease. So a later
+//! write without a TTL makes the key permanent.
 
 use bytes::Bytes;
 use model::{Revision, wire};
@@ -23,7 +24,12 @@ pub struct PutExpiring {
     pub expect: Vec<Expect>,
 }
 
-wire!(PutExpiring { key, value, lease, expect });
+wire!(PutExpiring {
+    key,
+    value,
+    lease,
+    expect
+});
 
 /// Outcome of [`PutExpiring`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,14 +66,18 @@ impl PutExpiring {
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<PutExpiringOutcome, L::Fault> {
         let before = ledger.get(&self.key)?.map(|kv| kv.mod_revision);
         if !self.expect.iter().all(|expect| expect.holds(before)) {
-            return Ok(PutExpiringOutcome::Conflict { current: before.unwrap_or(Revision::ZERO) });
+            return Ok(PutExpiringOutcome::Conflict {
+                current: before.unwrap_or(Revision::ZERO),
+            });
         }
         if ledger.lease_ttl(self.lease.lease).is_some() {
             return Ok(PutExpiringOutcome::LeaseExists);
         }
         self.lease.write(Some(&self.key), ledger)?;
         ledger.put(self.key.clone(), self.value.clone(), self.lease.lease)?;
-        Ok(PutExpiringOutcome::Written { is_new: before.is_none() })
+        Ok(PutExpiringOutcome::Written {
+            is_new: before.is_none(),
+        })
     }
 }
 
@@ -79,30 +89,63 @@ mod tests {
     use crate::testing::MemoryLedger;
 
     fn put(ledger: &mut MemoryLedger, lease: i64, expect: Vec<Expect>) -> PutExpiringOutcome {
-        let lease = OpenSession { lease: LeaseId::new(lease), ttl: 10, record: None };
-        ledger.run(PutExpiring { key: "k".into(), value: "v".into(), lease, expect })
+        let lease = OpenSession {
+            lease: LeaseId::new(lease),
+            ttl: 10,
+            record: None,
+        };
+        ledger.run(PutExpiring {
+            key: "k".into(),
+            value: "v".into(),
+            lease,
+            expect,
+        })
     }
 
     #[test]
     fn the_record_of_a_claim_cannot_be_forged() {
-        let lease = OpenSession { lease: LeaseId::new(1), ttl: 10, record: None };
-        let forged = PutExpiring { key: "/a/_meta/lock-sets/s/1".into(), value: "{}".into(), lease, expect: vec![] };
+        let lease = OpenSession {
+            lease: LeaseId::new(1),
+            ttl: 10,
+            record: None,
+        };
+        let forged = PutExpiring {
+            key: "/a/_meta/lock-sets/s/1".into(),
+            value: "{}".into(),
+            lease,
+            expect: vec![],
+        };
         assert_eq!(forged.check(), Err(Invalid::RecordMisplaced));
     }
 
     #[test]
     fn a_key_is_written_with_its_lease_or_not_at_all() {
         let mut ledger = MemoryLedger::default();
-        assert_eq!(put(&mut ledger, 1, vec![Expect::Absent]), PutExpiringOutcome::Written { is_new: true });
+        assert_eq!(
+            put(&mut ledger, 1, vec![Expect::Absent]),
+            PutExpiringOutcome::Written { is_new: true }
+        );
         let before = ledger.clone();
         let current = ledger.latest();
-        assert_eq!(put(&mut ledger, 2, vec![Expect::Absent]), PutExpiringOutcome::Conflict { current });
+        assert_eq!(
+            put(&mut ledger, 2, vec![Expect::Absent]),
+            PutExpiringOutcome::Conflict { current }
+        );
         assert_eq!(put(&mut ledger, 1, vec![]), PutExpiringOutcome::LeaseExists);
         assert_eq!(ledger, before);
         let expect = vec![Expect::Present, Expect::WrittenAt(vec![current])];
-        assert_eq!(put(&mut ledger, 2, expect), PutExpiringOutcome::Written { is_new: false });
+        assert_eq!(
+            put(&mut ledger, 2, expect),
+            PutExpiringOutcome::Written { is_new: false }
+        );
         ledger.revoke(LeaseId::new(2));
-        let none = PutExpiringOutcome::Conflict { current: Revision::ZERO };
-        assert_eq!(put(&mut ledger, 3, vec![Expect::Present]), none, "the key went with its lease");
+        let none = PutExpiringOutcome::Conflict {
+            current: Revision::ZERO,
+        };
+        assert_eq!(
+            put(&mut ledger, 3, vec![Expect::Present]),
+            none,
+            "the key went with its lease"
+        );
     }
 }

@@ -1,17 +1,19 @@
-//! Giving up claims: a whole claim, one of its holds, a claim that no other request has seen, or another session's
-//! claim.
+//! Giving up claims: a whole claim, one of its holds, a claim that no other request has seen, or
+//! another session's claim.
 //!
-//! All keys of a claim are deleted in one revision. Its lease stays, and with it the session's other claims, unless the
-//! lease was granted for this claim alone.
+//! All keys of a claim are deleted in one revision. Its lease stays, and with it the session's
+//! other claims, unless the lease was granted for this claim alone.
 //!
-//! *If unseen.* When a client disconnects, its request gives up the claim that it has created. Another request of the
-//! same session, at any member, may have returned the claim by then; in that case the claim stays. Each repeated
-//! request rewrites the record (`claim.rs`), so the record's version shows it. The same applies to candidacies and
-//! places in barriers. When a round of a double barrier is ready, its parties depend on each other, so places are given
-//! up only *if uncounted*.
+//! *If unseen.* When a client disconnects, its request gives up the claim that it has created.
+//! Another request of the same session, at any member, may have returned the claim by then; in that
+//! case the claim stays. Each repeated request rewrites the record (`claim.rs`), so the record's
+//! version shows it. The same applies to candidacies and places in barriers. When a round of a
+//! double barrier is ready, its parties depend on each other, so places are given up only *if
+//! uncounted*.
 //!
-//! *If waiting.* A request that stops waiting leaves the line. If the claim already holds, another request of the
-//! session may have returned that before this request's member has applied it; in that case the claim stays.
+//! *If waiting.* A request that stops waiting leaves the line. If the claim already holds, another
+//! request of the session may have returned that before this request's member has applied it; in
+//! that case the claim stays.
 
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, Revision, Right, namespace_of, wire};
@@ -34,22 +36,32 @@ pub struct GiveUp {
     pub extent: GiveUpExtent,
 }
 
-wire!(GiveUp { record, token, extent });
+wire!(GiveUp {
+    record,
+    token,
+    extent
+});
 
 /// Gives up a claim for a client that has hung up, or has lost the right to it.
 ///
-/// Members propose this command with all rights. So it checks what the client's own rights would have prevented.
+/// Members propose this command with all rights. So it checks what the client's own rights would
+/// have prevented.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TakeBack {
     /// The claim, and the conditions.
     pub give_up: GiveUp,
-    /// The lease of the client's request. A key on another lease is not its claim, even if the key is named after this lease.
+    /// The lease of the client's request. A key on another lease is not its claim, even if the key
+    /// is named after this lease.
     pub lease: LeaseId,
     /// Whether the lease may end with the claim. Otherwise, such a claim stays.
     pub may_end_lease: bool,
 }
 
-wire!(TakeBack { give_up, lease, may_end_lease });
+wire!(TakeBack {
+    give_up,
+    lease,
+    may_end_lease
+});
 
 /// Part of a claim to give up, with conditions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +76,8 @@ pub enum GiveUpExtent {
     Broken(Notice),
     /// The claim on these places, unless it holds.
     IfWaiting(Vec<Place>),
-    /// As [`Self::IfUnseen`], and only while this key does not exist. It marks a round in which all places are taken.
+    /// As [`Self::IfUnseen`], and only while this key does not exist. It marks a round in which all
+    /// places are taken.
     IfUncounted(Bytes),
     /// The record, unless it was written after this revision.
     IfUnchangedSince(Revision),
@@ -80,7 +93,8 @@ wire! { GiveUpExtent:
     6 revision => IfUnchangedSince(revision),
 }
 
-/// Notification of a session: a key on its lease, which its streams follow. A lease without a session gets none.
+/// Notification of a session: a key on its lease, which its streams follow. A lease without a
+/// session gets none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     /// Its key.
@@ -120,9 +134,9 @@ impl GiveUp {
             GiveUpExtent::IfWaiting(places) if places.is_empty() || places.len() > PLACES_MAX => {
                 return Err(Invalid::PlacesOutOfRange);
             }
-            GiveUpExtent::IfWaiting(places) => {
-                places.iter().try_for_each(|place| place.check(LeaseId::new(i64::MAX)))?
-            }
+            GiveUpExtent::IfWaiting(places) => places
+                .iter()
+                .try_for_each(|place| place.check(LeaseId::new(i64::MAX)))?,
             GiveUpExtent::IfUncounted(sign) => check_key(sign)?,
             GiveUpExtent::Whole
             | GiveUpExtent::Hold(_)
@@ -141,7 +155,9 @@ impl GiveUp {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<GiveUpOutcome, L::Fault> {
-        let Some(kv) = ledger.get(&self.record)? else { return Ok(GiveUpOutcome::NotHeld) };
+        let Some(kv) = ledger.get(&self.record)? else {
+            return Ok(GiveUpOutcome::NotHeld);
+        };
         ledger.permit_claim(&kv.key, || is_record(&kv))?;
         let mut record = ClaimRecord::of(&kv);
         let token = token_of(&kv, &record, ledger)?;
@@ -152,7 +168,8 @@ impl GiveUp {
         match &self.extent {
             GiveUpExtent::Whole | GiveUpExtent::Broken(_) => {}
             #[cfg(feature = "seeded-bugs")]
-            GiveUpExtent::IfUnseen if model::seeded_bug("claim given back although others know of it") => {}
+            GiveUpExtent::IfUnseen
+                if model::seeded_bug("claim given back although others know of it") => {}
             GiveUpExtent::IfUnseen | GiveUpExtent::IfUncounted(_) if kv.version > 1 => {
                 return Ok(GiveUpOutcome::Stays { holds });
             }
@@ -162,7 +179,9 @@ impl GiveUp {
             GiveUpExtent::IfUnchangedSince(revision) if kv.mod_revision > *revision => {
                 return Ok(GiveUpOutcome::Stays { holds });
             }
-            GiveUpExtent::IfUnseen | GiveUpExtent::IfUncounted(_) | GiveUpExtent::IfUnchangedSince(_) => {}
+            GiveUpExtent::IfUnseen
+            | GiveUpExtent::IfUncounted(_)
+            | GiveUpExtent::IfUnchangedSince(_) => {}
             GiveUpExtent::IfWaiting(places) => match waits(places, kv.lease, ledger)? {
                 Some(true) => {}
                 Some(false) => return Ok(GiveUpOutcome::Stays { holds }),
@@ -175,14 +194,18 @@ impl GiveUp {
                 }
                 if record.drop_hold(name) {
                     ledger.put(kv.key, record.write(), kv.lease)?;
-                    return Ok(GiveUpOutcome::Stays { holds: record.hold_count() });
+                    return Ok(GiveUpOutcome::Stays {
+                        holds: record.hold_count(),
+                    });
                 }
             }
         }
         let keys = keys_of(&kv, &record, ledger)?;
         // A notice reads, so it comes before the deletions.
         match &self.extent {
-            GiveUpExtent::Broken(notice) if !ledger.ends_with(kv.lease, &keys) => notice.write(kv.lease, ledger)?,
+            GiveUpExtent::Broken(notice) if !ledger.ends_with(kv.lease, &keys) => {
+                notice.write(kv.lease, ledger)?
+            }
             _ => {}
         }
         keys.iter().try_for_each(|key| ledger.delete(key))?;
@@ -200,12 +223,18 @@ impl TakeBack {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<GiveUpOutcome, L::Fault> {
-        let record = ledger.get(&self.give_up.record)?.filter(|record| record.lease == self.lease);
-        let Some(record) = record else { return Ok(GiveUpOutcome::NotHeld) };
+        let record = ledger
+            .get(&self.give_up.record)?
+            .filter(|record| record.lease == self.lease);
+        let Some(record) = record else {
+            return Ok(GiveUpOutcome::NotHeld);
+        };
         if !self.may_end_lease {
             let claim = ClaimRecord::of(&record);
             if ledger.ends_with(self.lease, &keys_of(&record, &claim, ledger)?) {
-                return Ok(GiveUpOutcome::Stays { holds: claim.hold_count() });
+                return Ok(GiveUpOutcome::Stays {
+                    holds: claim.hold_count(),
+                });
             }
         }
         self.give_up.apply(ledger)
@@ -220,47 +249,75 @@ impl Notice {
         check_key(&self.key)
     }
 
-    /// Notifies the session of `lease`, if the key is its notice. The caller has checked the client's right to the claim. The
-    /// recipe acts as a member here, because a right to write notices would let the client forge them.
+    /// Notifies the session of `lease`, if the key is its notice. The caller has checked the
+    /// client's right to the claim. The recipe acts as a member here, because a right to write
+    /// notices would let the client forge them.
     pub(crate) fn write<L: Ledger>(&self, lease: LeaseId, ledger: &mut L) -> Result<(), L::Fault> {
-        let Some(record) = notified_session(&self.key, lease).filter(|_| lease.is_some()) else { return Ok(()) };
+        let Some(record) = notified_session(&self.key, lease).filter(|_| lease.is_some()) else {
+            return Ok(());
+        };
         ledger.as_member(|ledger| {
-            let is_session = ledger.get(&record)?.is_some_and(|record| record.lease == lease);
-            if is_session { ledger.put(self.key.clone(), self.value.clone(), lease) } else { Ok(()) }
+            let is_session = ledger
+                .get(&record)?
+                .is_some_and(|record| record.lease == lease);
+            if is_session {
+                ledger.put(self.key.clone(), self.value.clone(), lease)
+            } else {
+                Ok(())
+            }
         })
     }
 }
 
-/// Whether a key can be the record of a session's claim. In the namespace `-`, the name of a lock can be any folder.
+/// Whether a key can be the record of a session's claim. In the namespace `-`, the name of a lock
+/// can be any folder.
 pub(crate) fn is_record(kv: &KeyValue) -> bool {
     use ResourceKind::{Elections, Locks, Semaphores};
-    let is_place = [Locks, Semaphores, Elections].iter().any(|kind| kind.admits(&kv.key));
+    let is_place = [Locks, Semaphores, Elections]
+        .iter()
+        .any(|kind| kind.admits(&kv.key));
     kv.lease.is_some() && (is_place || lists_keys(&kv.key))
 }
 
-/// The claim's token: the create revision of its first key. If another client has deleted that key, it is the record's
-/// create revision.
-pub(crate) fn token_of<L: Ledger>(kv: &KeyValue, record: &ClaimRecord, ledger: &L) -> Result<Revision, L::Fault> {
+/// The claim's token: the create revision of its first key. If another client has deleted that key,
+/// it is the record's create revision.
+pub(crate) fn token_of<L: Ledger>(
+    kv: &KeyValue,
+    record: &ClaimRecord,
+    ledger: &L,
+) -> Result<Revision, L::Fault> {
     let first = match record.keys.first() {
         Some(key) => ledger.get(key.as_bytes())?,
         None => None,
     };
-    Ok(first.filter(|first| first.lease == kv.lease).map_or(kv.create_revision, |first| first.create_revision))
+    Ok(first
+        .filter(|first| first.lease == kv.lease)
+        .map_or(kv.create_revision, |first| first.create_revision))
 }
 
-/// Whether one of a session's places waits; `None` if a place is missing, because the session has a different claim by
-/// now.
-fn waits<L: Ledger>(places: &[Place], lease: LeaseId, ledger: &mut L) -> Result<Option<bool>, L::Fault> {
+/// Whether one of a session's places waits; `None` if a place is missing, because the session has a
+/// different claim by now.
+fn waits<L: Ledger>(
+    places: &[Place],
+    lease: LeaseId,
+    ledger: &mut L,
+) -> Result<Option<bool>, L::Fault> {
     let mut waits = false;
     for place in places {
-        let Some(own) = ledger.get(&place.key(lease))? else { return Ok(None) };
+        let Some(own) = ledger.get(&place.key(lease))? else {
+            return Ok(None);
+        };
         waits |= place.status(ledger, own.create_revision, &own.key)? != ClaimStatus::Granted;
     }
     Ok(Some(waits))
 }
 
 /// All existing keys of the claim.
-fn keys_of<L: Ledger>(kv: &KeyValue, record: &ClaimRecord, ledger: &L) -> Result<Vec<Bytes>, L::Fault> {
+fn keys_of<L: Ledger>(
+    kv: &KeyValue,
+    record: &ClaimRecord,
+    ledger: &L,
+) -> Result<Vec<Bytes>, L::Fault> {
     let mut keys = vec![kv.key.clone()];
     for key in record.keys.iter().chain(&record.shared) {
         let other = ledger.get(key.as_bytes())?;
@@ -273,14 +330,17 @@ fn keys_of<L: Ledger>(kv: &KeyValue, record: &ClaimRecord, ledger: &L) -> Result
     Ok(keys)
 }
 
-/// Whether a key that a record lists is a part of its claim. Another client of the lock can have written the list, and must not
-/// reach the session's keys in other namespaces by it.
+/// Whether a key that a record lists is a part of its claim. Another client of the lock can have
+/// written the list, and must not reach the session's keys in other namespaces by it.
 fn belongs_to(listed: &KeyValue, record: &KeyValue) -> bool {
-    let [own, other] = [record, listed].map(|kv| namespace_of(&kv.key).map(|(namespace, _)| namespace));
-    // Upgrades and downgrades add keys. With a name that is an etcd prefix, they lie in any namespace.
+    let [own, other] =
+        [record, listed].map(|kv| namespace_of(&kv.key).map(|(namespace, _)| namespace));
+    // Upgrades and downgrades add keys. With a name that is an etcd prefix, they lie in any
+    // namespace.
     let is_added = || {
         let ends_with = |folder: Bytes| listed.key.ends_with(&contender_key(&folder, record.lease));
-        own == Some(VERBATIM_NAMESPACE.as_bytes()) && (ends_with(writers(b"/")) || ends_with(sharers(b"/")))
+        own == Some(VERBATIM_NAMESPACE.as_bytes())
+            && (ends_with(writers(b"/")) || ends_with(sharers(b"/")))
     };
     let is_near = listed.create_revision == record.create_revision || own == other || is_added();
     record.lease.is_some() && listed.lease == record.lease && is_near
@@ -297,11 +357,29 @@ mod tests {
     fn places(lease: LeaseId) -> [(Command, &'static str); 4] {
         let session = || Session::Existing(lease);
         let campaign = |prefix: &'static str, media_type: &'static str| {
-            let about = Some(ValueMetadata { prefix: "about/".into(), value: media_type.into() });
-            Command::Campaign(Campaign { prefix: prefix.into(), session: session(), value: "v".into(), about })
+            let about = Some(ValueMetadata {
+                prefix: "about/".into(),
+                value: media_type.into(),
+            });
+            Command::Campaign(Campaign {
+                prefix: prefix.into(),
+                session: session(),
+                value: "v".into(),
+                about,
+            })
         };
-        let enter = Enter { prefix: "d/".into(), record: "rounds".into(), session: session(), count: 2 };
-        let arrive = Arrive { prefix: "c/".into(), session: session(), parties: 2, generation: None };
+        let enter = Enter {
+            prefix: "d/".into(),
+            record: "rounds".into(),
+            session: session(),
+            count: 2,
+        };
+        let arrive = Arrive {
+            prefix: "c/".into(),
+            session: session(),
+            parties: 2,
+            generation: None,
+        };
         [
             (campaign("e/", "text/plain"), "e/7"),
             (campaign("plain/", ""), "plain/7"),
@@ -316,12 +394,26 @@ mod tests {
         for (command, key) in places(LeaseId::new(7)) {
             let mut ledger = MemoryLedger::default();
             ledger.grant(LeaseId::new(7), 10);
-            let hang_up = Command::GiveUp(GiveUp { record: key.into(), token: None, extent: GiveUpExtent::IfUnseen });
+            let hang_up = Command::GiveUp(GiveUp {
+                record: key.into(),
+                token: None,
+                extent: GiveUpExtent::IfUnseen,
+            });
             ledger.apply(&command);
-            assert!(matches!(ledger.apply(&hang_up), Outcome::GiveUp(GiveUpOutcome::Gone { .. })), "{key}");
+            assert!(
+                matches!(
+                    ledger.apply(&hang_up),
+                    Outcome::GiveUp(GiveUpOutcome::Gone { .. })
+                ),
+                "{key}"
+            );
             ledger.apply(&command);
             ledger.apply(&command);
-            assert_eq!(ledger.apply(&hang_up), Outcome::GiveUp(GiveUpOutcome::Stays { holds: 1 }), "{key}");
+            assert_eq!(
+                ledger.apply(&hang_up),
+                Outcome::GiveUp(GiveUpOutcome::Stays { holds: 1 }),
+                "{key}"
+            );
         }
     }
 }

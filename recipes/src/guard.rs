@@ -1,7 +1,7 @@
 //! Guards: a guarded write happens only while a claim holds.
 //!
-//! The token is checked in the write's own log entry. So a holder that lost its lock while it was paused cannot write,
-//! however late its write arrives.
+//! The token is checked in the write's own log entry. So a holder that lost its lock while it was
+//! paused cannot write, however late its write arrives.
 
 use bytes::Bytes;
 use model::{CodecError, Revision, Wire, wire};
@@ -9,7 +9,8 @@ use model::{CodecError, Revision, Wire, wire};
 use crate::invalid::{Invalid, check_key};
 use crate::{Ledger, is_ended};
 
-/// A lock that must be held with this token: the first key of its line must have that create revision.
+/// A lock that must be held with this token: the first key of its line must have that create
+/// revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Guard {
     /// Prefix of the keys of contenders; not empty.
@@ -32,7 +33,9 @@ pub fn encode_guards(guards: &[Guard]) -> Result<Bytes, Invalid> {
     if guards.len() > GUARDS_MAX {
         return Err(Invalid::TooMany);
     }
-    guards.iter().try_for_each(|guard| check_key(&guard.prefix))?;
+    guards
+        .iter()
+        .try_for_each(|guard| check_key(&guard.prefix))?;
     Ok(guards.to_vec().encode())
 }
 

@@ -1,17 +1,20 @@
 //! Idempotency: a command takes effect at most once, even if its request arrives several times.
 //!
-//! - The outcome is stored in the same revision as the command's changes, so neither exists without the other, and no
-//!   second log entry is needed.
-//! - A refused command has changed nothing, so nothing is stored, and a repetition is executed normally.
-//! - If a place was taken together with a new session, only the session is stored. A repeated request then requests the
-//!   place for that session, and gets its present state. This is safe to repeat, like every command whose outcome is
-//!   not stored.
-//! - A record counts only while it is on a lease of the cluster. Only root can write a key there, so other clients cannot forge an outcome.
+//! - The outcome is stored in the same revision as the command's changes, so neither exists without
+//!   the other, and no second log entry is needed.
+//! - A refused command has changed nothing, so nothing is stored, and a repetition is executed
+//!   normally.
+//! - If a place was taken together with a new session, only the session is stored. A repeated
+//!   request then requests the place for that session, and gets its present state. This is safe to
+//!   repeat, like every command whose outcome is not stored.
+//! - A record counts only while it is on a lease of the cluster. Only root can write a key there,
+//!   so other clients cannot forge an outcome.
 //! - A new user does not get the outcomes of a deleted one with the same name.
-//! - Records expire with a lease that they share with others of the same time. The oldest record is deleted when there
-//!   are more than [`RECORDS_MAX`].
+//! - Records expire with a lease that they share with others of the same time. The oldest record is
+//!   deleted when there are more than [`RECORDS_MAX`].
 //!
-//! The proposer chooses `record`, which names user and key, and `fingerprint`, a hash of the whole request.
+//! The proposer chooses `record`, which names user and key, and `fingerprint`, a hash of the whole
+//! request.
 
 use bytes::{Bytes, BytesMut};
 use model::{CodecError, KeyValue, LeaseId, Revision, Right, Wire, wire};
@@ -21,7 +24,8 @@ use crate::permission::RequiredPermission;
 use crate::stored_outcome::StoredOutcome;
 use crate::sync::{Arrive, Enter, Join, Nominate};
 use crate::{
-    Campaign, Claim, Command, Ledger, OpenSession, Outcome, Recipe, Session, SessionOutcome, apply, contender_key,
+    Campaign, Claim, Command, Ledger, OpenSession, Outcome, Recipe, Session, SessionOutcome, apply,
+    contender_key,
 };
 
 /// Maximum number of records below one prefix; a new record replaces the oldest.
@@ -45,9 +49,16 @@ pub struct Idempotent {
     pub command: Option<Box<Command>>,
 }
 
-wire!(Idempotent { record, fingerprint, lease, ttl, command: inner });
+wire!(Idempotent {
+    record,
+    fingerprint,
+    lease,
+    ttl,
+    command: inner
+});
 
-/// The inner command: bytes, if there is one. It is never [`Idempotent`] itself, so that decoding does not recurse.
+/// The inner command: bytes, if there is one. It is never [`Idempotent`] itself, so that decoding
+/// does not recurse.
 mod inner {
     use super::{Bytes, BytesMut, CodecError, Command, Wire, is_once};
 
@@ -57,8 +68,13 @@ mod inner {
 
     pub(super) fn get(from: &mut Bytes) -> Result<Option<Box<Command>>, CodecError> {
         match Option::<Bytes>::get(from)? {
-            Some(encoded) if is_once(&encoded) => Err(CodecError::new("an idempotent command within another")),
-            encoded => encoded.map(Command::decode).transpose().map(|command| command.map(Box::new)),
+            Some(encoded) if is_once(&encoded) => {
+                Err(CodecError::new("an idempotent command within another"))
+            }
+            encoded => encoded
+                .map(Command::decode)
+                .transpose()
+                .map(|command| command.map(Box::new)),
         }
     }
 }
@@ -97,7 +113,9 @@ impl Idempotent {
         if !(1..=TTL_SECONDS_MAX).contains(&self.ttl) {
             return Err(Invalid::TtlOutOfRange);
         }
-        let Some(command) = &self.command else { return Ok(()) };
+        let Some(command) = &self.command else {
+            return Ok(());
+        };
         if leased_by(command)? == Some(self.lease) {
             return Err(Invalid::RecordContends);
         }
@@ -111,10 +129,15 @@ impl Idempotent {
 
     pub(crate) fn permission(&self) -> RequiredPermission<'_> {
         let without_command = RequiredPermission::of_any(Right::Read);
-        self.command.as_ref().map_or(without_command, |command| command.permission())
+        self.command
+            .as_ref()
+            .map_or(without_command, |command| command.permission())
     }
 
-    pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<Box<IdempotentOutcome>, L::Fault> {
+    pub(crate) fn apply<L: Ledger>(
+        &self,
+        ledger: &mut L,
+    ) -> Result<Box<IdempotentOutcome>, L::Fault> {
         self.carry_out(ledger).map(Box::new)
     }
 
@@ -125,13 +148,22 @@ impl Idempotent {
 
     fn carry_out<L: Ledger>(&self, ledger: &mut L) -> Result<IdempotentOutcome, L::Fault> {
         // The stored outcome names the session.
-        if let Some(Command::OpenSession(OpenSession { record: Some(record), .. })) = self.command.as_deref() {
+        if let Some(Command::OpenSession(OpenSession {
+            record: Some(record),
+            ..
+        })) = self.command.as_deref()
+        {
             ledger.permit_to_take_part(&record.key)?;
         }
         let known = self.known(ledger)?;
         let user_added = ledger.user_added();
-        if let Some((fingerprint, stored)) = known.as_ref().and_then(|record| parse(record, user_added)) {
-            let fits = self.command.as_deref().is_none_or(|command| fits(command, &stored));
+        if let Some((fingerprint, stored)) =
+            known.as_ref().and_then(|record| parse(record, user_added))
+        {
+            let fits = self
+                .command
+                .as_deref()
+                .is_none_or(|command| fits(command, &stored));
             if fingerprint != self.fingerprint || !fits {
                 return Ok(IdempotentOutcome::Reused);
             }
@@ -147,17 +179,28 @@ impl Idempotent {
                     return apply(&command, ledger).map(IdempotentOutcome::First);
                 }
             }
-            // Another client may now use the id of an ended session. The stored outcome reveals nothing about that client.
+            // Another client may now use the id of an ended session. The stored outcome reveals
+            // nothing about that client.
             return Ok(IdempotentOutcome::Before { revision, outcome });
         }
-        let Some(command) = &self.command else { return Ok(IdempotentOutcome::Never) };
+        let Some(command) = &self.command else {
+            return Ok(IdempotentOutcome::Never);
+        };
         let is_lease_there = ledger.lease_ttl(self.lease).is_some();
-        let oldest = if known.is_none() { self.superfluous(ledger)? } else { None };
+        let oldest = if known.is_none() {
+            self.superfluous(ledger)?
+        } else {
+            None
+        };
         let outcome = apply(command, ledger)?;
         let stored = match opened_beside(command) {
-            // The session's record opens the session. The party that trips a barrier needs no session.
-            Some((open, record)) => StoredOutcome::arrival(open, &outcome)
-                .or_else(|| ledger.has_written(record).then(|| StoredOutcome::session(open))),
+            // The session's record opens the session. The party that trips a barrier needs no
+            // session.
+            Some((open, record)) => StoredOutcome::arrival(open, &outcome).or_else(|| {
+                ledger
+                    .has_written(record)
+                    .then(|| StoredOutcome::session(open))
+            }),
             None => StoredOutcome::of(&outcome),
         };
         if let Some(stored) = stored
@@ -167,7 +210,11 @@ impl Idempotent {
                 if !is_lease_there {
                     ledger.grant_lease(self.lease, self.ttl, None);
                 }
-                ledger.put(self.record.clone(), self.write(user_added, &stored), self.lease)?;
+                ledger.put(
+                    self.record.clone(),
+                    self.write(user_added, &stored),
+                    self.lease,
+                )?;
                 match oldest.filter(|oldest| !ledger.has_written(oldest)) {
                     Some(oldest) => ledger.delete(&oldest),
                     None => Ok(()),
@@ -179,10 +226,15 @@ impl Idempotent {
 
     /// The record to delete when another one is added.
     fn superfluous<L: Ledger>(&self, ledger: &mut L) -> Result<Option<Bytes>, L::Fault> {
-        let Some(prefix) = self.prefix() else { return Ok(None) };
+        let Some(prefix) = self.prefix() else {
+            return Ok(None);
+        };
         ledger.as_member(|ledger| {
             let records = ledger.contenders(&prefix)?;
-            Ok(records.head().filter(|_| records.len() >= RECORDS_MAX).map(|oldest| oldest.key.clone()))
+            Ok(records
+                .head()
+                .filter(|_| records.len() >= RECORDS_MAX)
+                .map(|oldest| oldest.key.clone()))
         })
     }
 
@@ -201,8 +253,8 @@ fn is_once(encoded: &[u8]) -> bool {
     encoded.first() == Some(&Idempotent::TAG)
 }
 
-/// Whether the request of the command in `encoded` was answered before. Then it writes nothing, so guards and limits do
-/// not apply to it.
+/// Whether the request of the command in `encoded` was answered before. Then it writes nothing, so
+/// guards and limits do not apply to it.
 ///
 /// # Errors
 ///
@@ -211,20 +263,31 @@ pub fn was_answered<L: Ledger>(ledger: &mut L, encoded: &Bytes) -> Result<bool, 
     if !is_once(encoded) {
         return Ok(false);
     }
-    let Ok(Command::Idempotent(once)) = Command::decode(encoded.clone()) else { return Ok(false) };
+    let Ok(Command::Idempotent(once)) = Command::decode(encoded.clone()) else {
+        return Ok(false);
+    };
     // A place that was taken with a new session is requested again, which may write.
-    if once.command.as_deref().is_some_and(|command| opened_beside(command).is_some()) {
+    if once
+        .command
+        .as_deref()
+        .is_some_and(|command| opened_beside(command).is_some())
+    {
         return Ok(false);
     }
-    Ok(once.known(ledger)?.is_some_and(|record| parse(&record, ledger.user_added()).is_some()))
+    Ok(once
+        .known(ledger)?
+        .is_some_and(|record| parse(&record, ledger.user_added()).is_some()))
 }
 
-/// Fingerprint and outcome in the value of a record. `None` for the record of a deleted user, and for other values that
-/// clients have written: they do not concern the request.
+/// Fingerprint and outcome in the value of a record. `None` for the record of a deleted user, and
+/// for other values that clients have written: they do not concern the request.
 fn parse(record: &KeyValue, user_added: u64) -> Option<([u8; 16], StoredOutcome)> {
     let mut value = record.value.clone();
     let from = &mut value;
-    if !record.lease.is_of_the_cluster() || u8::get(from).ok()? != RECORD_FORM || u64::get(from).ok()? != user_added {
+    if !record.lease.is_of_the_cluster()
+        || u8::get(from).ok()? != RECORD_FORM
+        || u64::get(from).ok()? != user_added
+    {
         return None;
     }
     let found = (Wire::get(from).ok()?, Wire::get(from).ok()?);
@@ -241,8 +304,12 @@ fn fits(command: &Command, stored: &StoredOutcome) -> bool {
         | (StoredOutcome::Edited { .. }, Command::EditDraft(_))
         | (StoredOutcome::Published { .. }, Command::Publish(_))
         | (StoredOutcome::Controlled(_), Command::ControlRollout(_)) => true,
-        (StoredOutcome::Session { .. } | StoredOutcome::Arrival { .. }, command) => opened_beside(command).is_some(),
-        (StoredOutcome::Sent { message }, Command::Send(send)) => message.starts_with(&send.messages),
+        (StoredOutcome::Session { .. } | StoredOutcome::Arrival { .. }, command) => {
+            opened_beside(command).is_some()
+        }
+        (StoredOutcome::Sent { message }, Command::Send(send)) => {
+            message.starts_with(&send.messages)
+        }
         (StoredOutcome::Loan { message, hold, .. }, Command::Take(take)) => {
             message.starts_with(&take.messages) && hold.starts_with(&take.holds)
         }
@@ -273,31 +340,45 @@ fn opened_beside(command: &Command) -> Option<(&OpenSession, &Bytes)> {
     }
 }
 
-/// Whether an earlier arrival of `command` can have opened the session `lease`. After the end of that session, a client
-/// can take its id. So an existing lease must belong to the proposer, and have its record in the command's namespace.
-fn may_have_opened<L: Ledger>(command: &Command, lease: LeaseId, ledger: &mut L) -> Result<bool, L::Fault> {
+/// Whether an earlier arrival of `command` can have opened the session `lease`. After the end of
+/// that session, a client can take its id. So an existing lease must belong to the proposer, and
+/// have its record in the command's namespace.
+fn may_have_opened<L: Ledger>(
+    command: &Command,
+    lease: LeaseId,
+    ledger: &mut L,
+) -> Result<bool, L::Fault> {
     if ledger.lease_ttl(lease).is_none() {
         return Ok(true);
     }
     if !ledger.owns_lease(lease) {
         return Ok(false);
     }
-    let Some((open, record)) = opened_beside(command) else { return Ok(true) };
+    let Some((open, record)) = opened_beside(command) else {
+        return Ok(true);
+    };
     let key = renamed(record, open.lease, lease);
-    Ok(ledger.as_member(|ledger| ledger.get(&key))?.is_some_and(|record| record.lease == lease))
+    Ok(ledger
+        .as_member(|ledger| ledger.get(&key))?
+        .is_some_and(|record| record.lease == lease))
 }
 
 /// The same key for the session `to`, if `key` is named after the session `from`.
 fn renamed(key: &Bytes, from: LeaseId, to: LeaseId) -> Bytes {
-    key.strip_suffix(&*contender_key(b"", from)).map_or_else(|| key.clone(), |folder| contender_key(folder, to))
+    key.strip_suffix(&*contender_key(b"", from))
+        .map_or_else(|| key.clone(), |folder| contender_key(folder, to))
 }
 
-/// The command that requests a place again, now for the existing session. At a cyclic barrier it names the generation
-/// at which the party arrived.
+/// The command that requests a place again, now for the existing session. At a cyclic barrier it
+/// names the generation at which the party arrived.
 ///
 /// `lease` is `None` if the stored id names another session. The command then names the session
 /// that it would have opened. That one does not exist, so the outcome is that of an ended session.
-fn asked_again(command: &Command, lease: Option<LeaseId>, generation: Option<u64>) -> Option<Command> {
+fn asked_again(
+    command: &Command,
+    lease: Option<LeaseId>,
+    generation: Option<u64>,
+) -> Option<Command> {
     let mut command = command.clone();
     if let Command::Arrive(arrive) = &mut command {
         arrive.generation = generation;
@@ -307,7 +388,11 @@ fn asked_again(command: &Command, lease: Option<LeaseId>, generation: Option<u64
     let lease = lease.unwrap_or(opened);
     *session = Session::Existing(lease);
     // A separate record of a claim is named after its session.
-    if let Command::Claim(Claim { record: Some(record), .. }) = &mut command {
+    if let Command::Claim(Claim {
+        record: Some(record),
+        ..
+    }) = &mut command
+    {
         *record = renamed(record, opened, lease);
     }
     Some(command)

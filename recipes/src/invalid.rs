@@ -7,8 +7,8 @@ use thiserror::Error;
 /// Maximum TTL of a session in seconds: that of any lease.
 pub const TTL_SECONDS_MAX: i64 = 9_000_000_000;
 
-/// Reason why a command is invalid in any state. The edge checks for it to save a log entry. Applying the command
-/// checks again, so that no entry can write a key that recipes do not reach.
+/// Reason why a command is invalid in any state. The edge checks for it to save a log entry.
+/// Applying the command checks again, so that no entry can write a key that recipes do not reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Invalid {
     /// An empty prefix would make every key of the store a contender.
@@ -20,8 +20,8 @@ pub enum Invalid {
     /// The key, or the prefix with the session's name added, is longer than the store takes.
     #[error("the key is too long")]
     KeyTooLong,
-    /// Zero means "no lease", etcd's clients write negative numbers in different ways, and some leases are reserved for
-    /// the cluster.
+    /// Zero means "no lease", etcd's clients write negative numbers in different ways, and some
+    /// leases are reserved for the cluster.
     #[error("a session id is between 1 and 2^63-1, and not one of the cluster's own leases")]
     LeaseOutOfRange,
     /// The TTL must be from 1 to [`TTL_SECONDS_MAX`] seconds.
@@ -30,7 +30,8 @@ pub enum Invalid {
     /// The number of parties must be at least 1, and is limited if each has a key.
     #[error("a count is between 1 and what the recipe allows")]
     CountOutOfRange,
-    /// A session record below the prefix would itself be a contender, created in the same revision as the claim.
+    /// A session record below the prefix would itself be a contender, created in the same revision
+    /// as the claim.
     #[error("the session record lies below the prefix contended for")]
     RecordContends,
     /// A claim has 1 to 64 places.
@@ -42,7 +43,8 @@ pub enum Invalid {
     /// A claim needs at least one permit.
     #[error("a claim on a semaphore asks for at least one permit")]
     NoPermits,
-    /// A claim on several lines or on a read-write lock has a separate record. No two records may have the same key.
+    /// A claim on several lines or on a read-write lock has a separate record. No two records may
+    /// have the same key.
     #[error("the record of the claim is missing, or not where it belongs")]
     RecordMisplaced,
     /// The name of a hold must be UTF-8 of at most 128 bytes.
@@ -51,7 +53,8 @@ pub enum Invalid {
     /// The description of a claim must be JSON.
     #[error("the description of a claim must be JSON")]
     Meta,
-    /// A name must be one part of a path: not empty, without a slash. An edit can write only the draft's own keys.
+    /// A name must be one part of a path: not empty, without a slash. An edit can write only the
+    /// draft's own keys.
     #[error("the command may not write this key")]
     BadName,
     /// The command has more parts than allowed.
@@ -60,8 +63,9 @@ pub enum Invalid {
     /// A command may write each key only once.
     #[error("a key is written twice")]
     WrittenTwice,
-    /// A plan has 1 to 64 steps; a rollout with a start time may have none. Each step has a percentage from 1 to 100 or
-    /// 1 to 64 labels, and needs at least one acknowledgement. The labels of all steps have at most 16 KiB.
+    /// A plan has 1 to 64 steps; a rollout with a start time may have none. Each step has a
+    /// percentage from 1 to 100 or 1 to 64 labels, and needs at least one acknowledgement. The
+    /// labels of all steps have at most 16 KiB.
     #[error(
         "a rollout has 1 to 64 steps, each of 1 to 100 percent or of 1 to 64 labels, and of at least one acknowledgement; \
          the labels of all steps together have at most 16 KiB"
@@ -76,5 +80,10 @@ pub(crate) fn check_key(key: &Bytes) -> Result<(), Invalid> {
     if key.is_empty() {
         return Err(Invalid::EmptyKey);
     }
-    PutRequest { key: key.clone(), ..PutRequest::default() }.check().map_err(|_| Invalid::KeyTooLong)
+    PutRequest {
+        key: key.clone(),
+        ..PutRequest::default()
+    }
+    .check()
+    .map_err(|_| Invalid::KeyTooLong)
 }

@@ -1,9 +1,11 @@
 //! The port through which recipes read and write keys and leases within one revision.
 //!
-//! The state machine implements it over its keys and leases, the module `testing` over ordered maps.
+//! The state machine implements it over its keys and leases, the module `testing` over ordered
+//! maps.
 //!
-//! A recipe reads first and writes last, so an implementation need not show a command its own writes. All writes of a
-//! command get the same revision and become visible together. A command that writes no key uses no revision.
+//! A recipe reads first and writes last, so an implementation need not show a command its own
+//! writes. All writes of a command get the same revision and become visible together. A command
+//! that writes no key uses no revision.
 
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, LeaseId, Revision};
@@ -12,16 +14,16 @@ use crate::{Owner, Queue};
 
 /// Reads and writes of a command while it is applied.
 pub trait Ledger {
-    /// Reason why a command cannot be completed; never an outcome of the recipe. A local failure, such as that of the
-    /// disk, stops the node. A forbidden write (without permission, twice to one key, or on a missing lease) cancels
-    /// the command as if it had never run.
+    /// Reason why a command cannot be completed; never an outcome of the recipe. A local failure,
+    /// such as that of the disk, stops the node. A forbidden write (without permission, twice to
+    /// one key, or on a missing lease) cancels the command as if it had never run.
     type Fault;
 
     /// The revision of this command's writes: higher than that of every existing key.
     fn revision(&self) -> Revision;
 
-    /// The time of the proposal by the proposer's clock, in milliseconds since 1970. It is for records that people
-    /// read, never for decisions.
+    /// The time of the proposal by the proposer's clock, in milliseconds since 1970. It is for
+    /// records that people read, never for decisions.
     fn time_ms(&self) -> u64;
 
     /// The key as it is now.
@@ -31,7 +33,8 @@ pub trait Ledger {
     /// A local failure; pass it on.
     fn get(&self, key: &[u8]) -> Result<Option<KeyValue>, Self::Fault>;
 
-    /// Announces many keys that the command is about to read and write. This changes only the speed.
+    /// Announces many keys that the command is about to read and write. This changes only the
+    /// speed.
     ///
     /// # Errors
     ///
@@ -40,22 +43,29 @@ pub trait Ledger {
         Ok(())
     }
 
-    /// Every key that begins with `prefix`, ordered by create revision, regardless of the client that wrote it.
+    /// Every key that begins with `prefix`, ordered by create revision, regardless of the client
+    /// that wrote it.
     ///
-    /// The order is derived from the keys. An implementation may keep it between commands or rebuild it. If it keeps
-    /// `prefix`, it has to copy it, because the bytes may be a slice of a whole log entry.
+    /// The order is derived from the keys. An implementation may keep it between commands or
+    /// rebuild it. If it keeps `prefix`, it has to copy it, because the bytes may be a slice of a
+    /// whole log entry.
     ///
     /// # Errors
     ///
     /// A local failure; pass it on.
     fn contenders(&mut self, prefix: &Bytes) -> Result<&Queue, Self::Fault>;
 
-    /// The keys below `messages`, ordered by create revision. A key is left out if `holds` has one with the same name.
+    /// The keys below `messages`, ordered by create revision. A key is left out if `holds` has one
+    /// with the same name.
     ///
     /// # Errors
     ///
     /// A local failure; pass it on.
-    fn available_messages(&mut self, messages: &Bytes, holds: &Bytes) -> Result<&Queue, Self::Fault>;
+    fn available_messages(
+        &mut self,
+        messages: &Bytes,
+        holds: &Bytes,
+    ) -> Result<&Queue, Self::Fault>;
 
     /// Refuses a client that may not act for this session.
     ///
@@ -73,17 +83,23 @@ pub trait Ledger {
     /// The refusal; pass it on.
     fn permit_to_take_part(&self, key: &[u8]) -> Result<(), Self::Fault>;
 
-    /// Refuses a client that may not have a claim with this key, also if the command writes nothing. etcd's API lets a
-    /// client name any key as a claim. So the right to take part suffices only if `is_claim` agrees.
+    /// Refuses a client that may not have a claim with this key, also if the command writes
+    /// nothing. etcd's API lets a client name any key as a claim. So the right to take part
+    /// suffices only if `is_claim` agrees.
     ///
     /// # Errors
     ///
     /// The refusal; pass it on.
-    fn permit_claim(&self, _key: &[u8], _is_claim: impl FnOnce() -> bool) -> Result<(), Self::Fault> {
+    fn permit_claim(
+        &self,
+        _key: &[u8],
+        _is_claim: impl FnOnce() -> bool,
+    ) -> Result<(), Self::Fault> {
         Ok(())
     }
 
-    /// A number that tells the proposing user from deleted users with the same name; zero for other proposers.
+    /// A number that tells the proposing user from deleted users with the same name; zero for other
+    /// proposers.
     fn user_added(&self) -> u64 {
         0
     }
@@ -105,14 +121,16 @@ pub trait Ledger {
     /// A local failure; pass it on.
     fn delete(&mut self, key: &Bytes) -> Result<(), Self::Fault>;
 
-    /// Grants a lease with an unused id for `ttl` seconds. If `key` is given, this command has to attach that key to
-    /// the lease, and the lease ends in the revision in which the key is deleted or moves to another lease.
+    /// Grants a lease with an unused id for `ttl` seconds. If `key` is given, this command has to
+    /// attach that key to the lease, and the lease ends in the revision in which the key is deleted
+    /// or moves to another lease.
     fn grant_lease(&mut self, id: LeaseId, ttl: i64, key: Option<&Bytes>);
 
     /// Records that a client chose the id of a lease, if this command has granted the lease.
     fn mark_as_chosen(&mut self, _id: LeaseId) {}
 
-    /// Whether another client owns the lease and chose its id. The proposer may mean an ended lease with this id.
+    /// Whether another client owns the lease and chose its id. The proposer may mean an ended lease
+    /// with this id.
     fn is_foreign(&self, _id: LeaseId) -> bool {
         false
     }
@@ -125,15 +143,21 @@ pub trait Ledger {
     /// Whether the lease ends if the proposer deletes these keys.
     fn ends_with(&self, id: LeaseId, keys: &[Bytes]) -> bool;
 
-    /// The first `limit` keys of `range` in byte order. The read ends early with the key whose value brings the size of
-    /// all values above `bytes_max`.
+    /// The first `limit` keys of `range` in byte order. The read ends early with the key whose
+    /// value brings the size of all values above `bytes_max`.
     ///
-    /// Do not read a range in many parts: each read may have to skip all deleted keys in the rest of the range.
+    /// Do not read a range in many parts: each read may have to skip all deleted keys in the rest
+    /// of the range.
     ///
     /// # Errors
     ///
     /// A local failure; pass it on.
-    fn read(&self, range: &KeyRange, limit: usize, bytes_max: usize) -> Result<Vec<KeyValue>, Self::Fault>;
+    fn read(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+        bytes_max: usize,
+    ) -> Result<Vec<KeyValue>, Self::Fault>;
 
     /// Whether this command has written or deleted the key.
     fn has_written(&self, key: &Bytes) -> bool;
@@ -141,8 +165,8 @@ pub trait Ledger {
     /// Whether the command may add data. When the store quota is exhausted, it may only delete.
     fn has_space(&self) -> bool;
 
-    /// Lets `act` access keys that members manage themselves, regardless of the user's permissions. Such keys must
-    /// never be chosen by a client.
+    /// Lets `act` access keys that members manage themselves, regardless of the user's permissions.
+    /// Such keys must never be chosen by a client.
     fn as_member<T>(&mut self, act: impl FnOnce(&mut Self) -> T) -> T {
         act(self)
     }

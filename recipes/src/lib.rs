@@ -1,13 +1,14 @@
 //! Coordination recipes: deterministic commands that read and write ordinary keys.
 //!
-//! A recipe is one [`Command`] in one log entry. When applied, it reads keys and leases through the [`Ledger`] port,
-//! and puts and deletes keys in one revision. Keys and leases are the only state, so an etcd client can see every lock,
-//! wait for it and contend for it. The holder of a lock is not recorded: it is the contender with the lowest create
-//! revision, which is also the fencing token.
+//! A recipe is one [`Command`] in one log entry. When applied, it reads keys and leases through the
+//! [`Ledger`] port, and puts and deletes keys in one revision. Keys and leases are the only state,
+//! so an etcd client can see every lock, wait for it and contend for it. The holder of a lock is
+//! not recorded: it is the contender with the lowest create revision, which is also the fencing
+//! token.
 //!
-//! Recipes use no clock, randomness, network or thread. The proposer chooses times and ids, which travel in the
-//! command. Recipes do not wait: the outcome has the place of a waiting contender in the line, and the member that
-//! serves the contender follows the applied changes.
+//! Recipes use no clock, randomness, network or thread. The proposer chooses times and ids, which
+//! travel in the command. Recipes do not wait: the outcome has the place of a waiting contender in
+//! the line, and the member that serves the contender follows the applied changes.
 
 mod command;
 mod invalid;
@@ -43,7 +44,9 @@ pub mod testing;
 
 pub use amend::{Amend, AmendOutcome, Amendment};
 pub use claim::{Claim, ClaimOutcome, Claimed, Enqueue, HOLD_BYTES_MAX, HOLDS_MAX};
-pub use claim_place::{ClaimCounts, ClaimStatus, Contenders, Place, contender_key, readers, sharers, writers};
+pub use claim_place::{
+    ClaimCounts, ClaimStatus, Contenders, Place, contender_key, readers, sharers, writers,
+};
 pub use claim_record::{ClaimRecord, PLACES_MAX, lists_keys, weight_of};
 pub use command::{Command, Outcome, Recipe, apply};
 pub use election::{Campaign, Proclaim, ProclaimOutcome, ValueMetadata};
@@ -54,8 +57,8 @@ pub use idempotency::{Idempotent, IdempotentOutcome, RECORDS_MAX, was_answered};
 pub use invalid::{Invalid, TTL_SECONDS_MAX};
 pub use ledger::Ledger;
 pub use lock_delay::{
-    LOCK_DELAY_SECONDS_MAX, LockDelay, SESSION_BOUND, SESSION_RECORDS, ended, has_own_settings, is_ended,
-    is_session_record,
+    LOCK_DELAY_SECONDS_MAX, LockDelay, SESSION_BOUND, SESSION_RECORDS, ended, has_own_settings,
+    is_ended, is_session_record,
 };
 pub use model::CodecError;
 pub use notify::{Notify, NotifyOutcome};

@@ -6,10 +6,10 @@
 //! notice     /<namespace>/_notices/<session>
 //! ```
 //!
-//! `<session>` is the lease in lower-case hexadecimal without padding, as etcd's clients write it. A lease must have
-//! only one spelling, or a session could have two claims in one line. A name is escaped in the key where it would
-//! otherwise be more than one part of a path (`/` and `%`), because a lock `a/b` would block lock `a`: etcd's
-//! contenders of `a` are all keys under `a/`.
+//! `<session>` is the lease in lower-case hexadecimal without padding, as etcd's clients write it.
+//! A lease must have only one spelling, or a session could have two claims in one line. A name is
+//! escaped in the key where it would otherwise be more than one part of a path (`/` and `%`),
+//! because a lock `a/b` would block lock `a`: etcd's contenders of `a` are all keys under `a/`.
 
 use bytes::Bytes;
 use model::{LeaseId, NAMESPACE_BYTES_MAX, namespace_of};
@@ -45,14 +45,18 @@ impl Default for Namespace {
 }
 
 impl Namespace {
-    /// Parses a name: letters, digits, `.`, `_` and `-`, beginning with a letter or digit; or `-` alone.
+    /// Parses a name: letters, digits, `.`, `_` and `-`, beginning with a letter or digit; or `-`
+    /// alone.
     ///
     /// # Errors
     ///
     /// The name is invalid.
     pub fn parse(text: &str) -> Result<Self, InvalidName> {
         let is_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-        let starts_well = text.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
+        let starts_well = text
+            .bytes()
+            .next()
+            .is_some_and(|byte| byte.is_ascii_alphanumeric());
         let is_name = starts_well && text.len() <= NAMESPACE_BYTES_MAX && text.bytes().all(is_word);
         if is_name || text == VERBATIM_NAMESPACE {
             return Ok(Self(text.to_owned()));
@@ -121,8 +125,14 @@ impl Namespace {
 #[must_use]
 pub fn notified_session(key: &[u8], lease: LeaseId) -> Option<Bytes> {
     let (namespace, rest) = namespace_of(key)?;
-    let session = rest.strip_prefix(NOTICES.as_bytes()).filter(|session| contender_key(b"", lease) == **session)?;
-    Some([b"/", namespace, SESSION_RECORDS.as_bytes(), session].concat().into())
+    let session = rest
+        .strip_prefix(NOTICES.as_bytes())
+        .filter(|session| contender_key(b"", lease) == **session)?;
+    Some(
+        [b"/", namespace, SESSION_RECORDS.as_bytes(), session]
+            .concat()
+            .into(),
+    )
 }
 
 /// Checks the name of a resource.
@@ -132,7 +142,11 @@ pub fn notified_session(key: &[u8], lease: LeaseId) -> Option<Bytes> {
 /// The name is invalid.
 pub fn check_name(name: &str) -> Result<(), InvalidName> {
     let is_dots = name == "." || name == "..";
-    if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) || is_dots {
+    if name.is_empty()
+        || name.len() > NAME_BYTES_MAX
+        || name.chars().any(char::is_control)
+        || is_dots
+    {
         return Err(InvalidName(format!(
             "a name has 1 to {NAME_BYTES_MAX} bytes, no control characters, and is neither '.' nor '..'"
         )));
@@ -149,8 +163,17 @@ pub fn escape(name: &str) -> String {
 /// The prefix of etcd keys to which a key below `/-/_meta/` belongs; `None` for other keys.
 #[must_use]
 pub fn prefix_of_verbatim_meta(key: &[u8]) -> Option<Bytes> {
-    let name = key.strip_prefix(b"/-/_meta/")?.split(|byte| *byte == b'/').nth(1)?;
-    Some((String::from_utf8_lossy(name).replace("%2F", "/").replace("%25", "%") + "/").into())
+    let name = key
+        .strip_prefix(b"/-/_meta/")?
+        .split(|byte| *byte == b'/')
+        .nth(1)?;
+    Some(
+        (String::from_utf8_lossy(name)
+            .replace("%2F", "/")
+            .replace("%25", "%")
+            + "/")
+            .into(),
+    )
 }
 
 /// Id of a session: a lease id that all clients spell alike.
@@ -158,7 +181,8 @@ pub fn prefix_of_verbatim_meta(key: &[u8]) -> Option<Bytes> {
 pub struct SessionId(LeaseId);
 
 impl SessionId {
-    /// Parses an id. Each id has one spelling: lower-case hexadecimal of 1 to 2^63-1, without padding.
+    /// Parses an id. Each id has one spelling: lower-case hexadecimal of 1 to 2^63-1, without
+    /// padding.
     ///
     /// # Errors
     ///
@@ -217,11 +241,27 @@ mod tests {
 
     #[test]
     fn a_session_has_one_spelling() {
-        assert_eq!(SessionId::parse("694d805f7877a227").unwrap().lease().get(), 7_587_862_094_720_508_455);
-        assert_eq!(SessionId::parse("7fffffffffffffff").unwrap().to_string(), "7fffffffffffffff");
-        for text in
-            ["", "0", "01", "8000000000000000", "ffffffffffffffff", "1F", "0x1", "-1", "+1", "new", "11111111111111111"]
-        {
+        assert_eq!(
+            SessionId::parse("694d805f7877a227").unwrap().lease().get(),
+            7_587_862_094_720_508_455
+        );
+        assert_eq!(
+            SessionId::parse("7fffffffffffffff").unwrap().to_string(),
+            "7fffffffffffffff"
+        );
+        for text in [
+            "",
+            "0",
+            "01",
+            "8000000000000000",
+            "ffffffffffffffff",
+            "1F",
+            "0x1",
+            "-1",
+            "+1",
+            "new",
+            "11111111111111111",
+        ] {
             assert!(SessionId::parse(text).is_err(), "{text}");
         }
     }

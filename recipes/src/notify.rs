@@ -1,7 +1,7 @@
 //! Notifications to the session of a claim, for example that another client requests its release.
 //!
-//! The claim is not changed. The notification is a key on the session's lease, which the session's streams follow. It
-//! is deleted with the session.
+//! The claim is not changed. The notification is a key on the session's lease, which the session's
+//! streams follow. It is deleted with the session.
 
 use bytes::Bytes;
 use model::{Revision, wire};
@@ -21,7 +21,11 @@ pub struct Notify {
     pub notice: Notice,
 }
 
-wire!(Notify { record, token, notice });
+wire!(Notify {
+    record,
+    token,
+    notice
+});
 
 /// Outcome of [`Notify`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,8 +53,12 @@ impl Notify {
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<NotifyOutcome, L::Fault> {
         ledger.permit_to_take_part(&self.record)?;
         // In the namespace `-`, the name of a lock can be the folder of the sessions.
-        let claim = ledger.get(&self.record)?.filter(|kv| !is_session_record(&kv.key, kv.lease));
-        let Some(kv) = claim else { return Ok(NotifyOutcome::NotHeld) };
+        let claim = ledger
+            .get(&self.record)?
+            .filter(|kv| !is_session_record(&kv.key, kv.lease));
+        let Some(kv) = claim else {
+            return Ok(NotifyOutcome::NotHeld);
+        };
         let current = token_of(&kv, &ClaimRecord::of(&kv), ledger)?;
         if self.token.is_some_and(|token| token != current) {
             return Ok(NotifyOutcome::Stale { current });

@@ -1,10 +1,11 @@
-//! Permissions of commands that are proposed with an access token: the required right to the written keys, and the
-//! session that the command must belong to.
+//! Permissions of commands that are proposed with an access token: the required right to the
+//! written keys, and the session that the command must belong to.
 //!
-//! Recipes write keys that clients must not write directly, because they could then delete those of others. So the
-//! command's session has to be one of the proposer's own, unless the proposer may write the keys anyway. This file only
-//! declares the requirement; the state machine checks it. Users of the auth store are checked by the keys alone,
-//! unless they may report on a configuration.
+//! Recipes write keys that clients must not write directly, because they could then delete those of
+//! others. So the command's session has to be one of the proposer's own, unless the proposer may
+//! write the keys anyway. This file only declares the requirement; the state machine checks it.
+//! Users of the auth store are checked by the keys alone, unless they may report on a
+//! configuration.
 
 use bytes::Bytes;
 use model::{LeaseId, Right};
@@ -34,7 +35,8 @@ pub enum Owner<'a> {
         /// The session.
         lease: LeaseId,
     },
-    /// This session, which the proposer uses as its own. So it must not be [foreign](crate::Ledger::is_foreign).
+    /// This session, which the proposer uses as its own. So it must not be
+    /// [foreign](crate::Ledger::is_foreign).
     Participant(LeaseId),
     /// The session to which this key is attached; any, if it has no lease.
     OfKey(&'a Bytes),
@@ -45,10 +47,14 @@ pub enum Owner<'a> {
 impl<'a> RequiredPermission<'a> {
     /// The right, for any proposer.
     pub(crate) const fn of_any(right: Right) -> Self {
-        Self { right, owner: Owner::Any }
+        Self {
+            right,
+            owner: Owner::Any,
+        }
     }
 
-    /// The right to take part, with this session. A session that the command opens belongs to the proposer.
+    /// The right to take part, with this session. A session that the command opens belongs to the
+    /// proposer.
     pub(crate) const fn to_take_part(session: &Session) -> Self {
         match session {
             Session::Existing(lease) => Self::of(Owner::Participant(*lease)),
@@ -58,6 +64,9 @@ impl<'a> RequiredPermission<'a> {
 
     /// The right to take part, for this owner.
     pub(crate) const fn of(owner: Owner<'a>) -> Self {
-        Self { right: Right::TakePart, owner }
+        Self {
+            right: Right::TakePart,
+            owner,
+        }
     }
 }

@@ -1,13 +1,15 @@
 //! The order of contenders under one prefix, for every recipe in which the oldest key holds.
 //!
-//! A contender is any key that begins with the prefix, nested names included, because etcd's clients look at that
-//! range. The order is by create revision, then by key: two keys created by one transaction share a revision, and one
-//! of them must still be first. It depends on the keys alone, so it is equal on all members.
+//! A contender is any key that begins with the prefix, nested names included, because etcd's
+//! clients look at that range. The order is by create revision, then by key: two keys created by
+//! one transaction share a revision, and one of them must still be first. It depends on the keys
+//! alone, so it is equal on all members.
 //!
-//! Contenders are sorted in blocks of at most [`BLOCK`]. New ones nearly always come last, which fills blocks
-//! completely. Two neighbours that together fill at most half a block are merged, so memory stays in proportion to the
-//! number of contenders. Finding a place takes O(log n). Counting or weighing the contenders ahead adds one step for
-//! each block before it: 400 blocks for 100,000 contenders in order of arrival.
+//! Contenders are sorted in blocks of at most [`BLOCK`]. New ones nearly always come last, which
+//! fills blocks completely. Two neighbours that together fill at most half a block are merged, so
+//! memory stays in proportion to the number of contenders. Finding a place takes O(log n). Counting
+//! or weighing the contenders ahead adds one step for each block before it: 400 blocks for 100,000
+//! contenders in order of arrival.
 //!
 //! The weight of a contender is the number of permits that its value requests, and one by default.
 
@@ -17,8 +19,8 @@ use model::{KeyValue, Revision};
 use crate::claim_record::weight_of;
 use crate::sync::candidate::priority_of;
 
-/// Maximum number of contenders in a block: few enough that moving them copies only some kilobytes, enough to keep the
-/// number of blocks low.
+/// Maximum number of contenders in a block: few enough that moving them copies only some kilobytes,
+/// enough to keep the number of blocks low.
 const BLOCK: usize = 256;
 
 /// One key in a queue.
@@ -30,7 +32,8 @@ pub struct Contender {
     pub key: Bytes,
     /// Number of permits that it takes: at least one.
     pub weight: u32,
-    /// Its priority, if it is a candidate of a priority election. It does not affect the order of the queue.
+    /// Its priority, if it is a candidate of a priority election. It does not affect the order of
+    /// the queue.
     pub priority: Option<i32>,
 }
 
@@ -38,8 +41,15 @@ impl Contender {
     /// The contender of a key.
     #[must_use]
     pub fn of(kv: &KeyValue) -> Self {
-        let (key, weight, priority) = (Bytes::copy_from_slice(&kv.key), weight_of(&kv.value), priority_of(kv));
-        Self { create_revision: kv.create_revision, key, weight, priority }
+        let key = Bytes::copy_from_slice(&kv.key);
+        let weight = weight_of(&kv.value);
+        let priority = priority_of(kv);
+        Self {
+            create_revision: kv.create_revision,
+            key,
+            weight,
+            priority,
+        }
     }
 
     fn place(&self) -> (Revision, &[u8]) {
@@ -50,8 +60,8 @@ impl Contender {
 /// Contenders under one prefix, the holder first.
 #[derive(Clone, Debug, Default)]
 pub struct Queue {
-    /// Sorted and not empty. The last contender of each block comes before the first of the next, and two neighbours
-    /// fill more than half a block.
+    /// Sorted and not empty. The last contender of each block comes before the first of the next,
+    /// and two neighbours fill more than half a block.
     blocks: Vec<Vec<Contender>>,
     /// Sum of the weights in each block.
     weights: Vec<u64>,
@@ -92,7 +102,11 @@ impl Queue {
     pub fn contains(&self, create_revision: Revision, key: &[u8]) -> bool {
         let place = (create_revision, key);
         let block = self.blocks.get(self.block_of(place));
-        block.is_some_and(|block| block.binary_search_by(|other| other.place().cmp(&place)).is_ok())
+        block.is_some_and(|block| {
+            block
+                .binary_search_by(|other| other.place().cmp(&place))
+                .is_ok()
+        })
     }
 
     /// Number of contenders before this place, whether or not it is taken.
@@ -101,13 +115,17 @@ impl Queue {
         let place = (create_revision, key);
         let index = self.block_of(place);
         let earlier: usize = self.blocks[..index].iter().map(Vec::len).sum();
-        earlier + self.blocks.get(index).map_or(0, |block| block.partition_point(|other| other.place() < place))
+        earlier
+            + self.blocks.get(index).map_or(0, |block| {
+                block.partition_point(|other| other.place() < place)
+            })
     }
 
     /// Number of contenders at the front whose weights sum up to at most this weight.
     #[must_use]
     pub fn within(&self, weight: u64) -> usize {
-        let (mut left, mut count) = (weight, 0);
+        let mut left = weight;
+        let mut count = 0;
         for (block, whole) in self.blocks.iter().zip(&self.weights) {
             if *whole <= left {
                 left -= whole;
@@ -115,7 +133,9 @@ impl Queue {
                 continue;
             }
             for contender in block {
-                let Some(rest) = left.checked_sub(u64::from(contender.weight)) else { return count };
+                let Some(rest) = left.checked_sub(u64::from(contender.weight)) else {
+                    return count;
+                };
                 left = rest;
                 count += 1;
             }
@@ -146,19 +166,37 @@ impl Queue {
         None
     }
 
-    /// Adds the contender of a key. An existing one keeps its place and gets the key's present weight and priority.
+    /// Adds the contender of a key. An existing one keeps its place and gets the key's present
+    /// weight and priority.
     pub fn join(&mut self, kv: &KeyValue) {
-        self.insert_with(kv.create_revision, &kv.key, weight_of(&kv.value), priority_of(kv));
+        self.insert_with(
+            kv.create_revision,
+            &kv.key,
+            weight_of(&kv.value),
+            priority_of(kv),
+        );
     }
 
-    /// Adds a contender. For an existing one it changes the weight, since a rewritten key keeps its create revision.
+    /// Adds a contender. For an existing one it changes the weight, since a rewritten key keeps its
+    /// create revision.
     pub fn insert(&mut self, create_revision: Revision, key: &[u8], weight: u32) {
         self.insert_with(create_revision, key, weight, None);
     }
 
-    fn insert_with(&mut self, create_revision: Revision, key: &[u8], weight: u32, priority: Option<i32>) {
+    fn insert_with(
+        &mut self,
+        create_revision: Revision,
+        key: &[u8],
+        weight: u32,
+        priority: Option<i32>,
+    ) {
         let place = (create_revision, key);
-        let contender = || Contender { create_revision, key: Bytes::copy_from_slice(key), weight, priority };
+        let contender = || Contender {
+            create_revision,
+            key: Bytes::copy_from_slice(key),
+            weight,
+            priority,
+        };
         let index = self.block_of(place);
         let Some(block) = self.blocks.get_mut(index) else {
             return self.push(contender());
@@ -204,8 +242,12 @@ impl Queue {
     pub fn remove(&mut self, create_revision: Revision, key: &[u8]) {
         let place = (create_revision, key);
         let index = self.block_of(place);
-        let Some(block) = self.blocks.get_mut(index) else { return };
-        let Ok(at) = block.binary_search_by(|other| other.place().cmp(&place)) else { return };
+        let Some(block) = self.blocks.get_mut(index) else {
+            return;
+        };
+        let Ok(at) = block.binary_search_by(|other| other.place().cmp(&place)) else {
+            return;
+        };
         let gone = block.remove(at);
         self.weights[index] -= u64::from(gone.weight);
         self.len -= 1;
@@ -220,7 +262,8 @@ impl Queue {
 
     /// The first block that ends at or after `place`; past the last one when none does.
     fn block_of(&self, place: (Revision, &[u8])) -> usize {
-        self.blocks.partition_point(|block| block.last().is_some_and(|last| last.place() < place))
+        self.blocks
+            .partition_point(|block| block.last().is_some_and(|last| last.place() < place))
     }
 
     /// Merges two blocks that together fill at most half of one.
@@ -235,10 +278,12 @@ impl Queue {
     }
 }
 
-/// Builds a queue from contenders with different keys, in any order. One sort is faster than a search for each place.
+/// Builds a queue from contenders with different keys, in any order. One sort is faster than a
+/// search for each place.
 impl From<Vec<Contender>> for Queue {
     fn from(mut contenders: Vec<Contender>) -> Self {
-        // A scan returns them by key. So this sort finds their order without comparing long keys, and the next one only checks it.
+        // A scan returns them by key. So this sort finds their order without comparing long keys,
+        // and the next one only checks it.
         contenders.sort_by_key(|contender| contender.create_revision);
         contenders.sort_unstable();
         let mut queue = Self::default();
@@ -250,7 +295,10 @@ impl From<Vec<Contender>> for Queue {
 }
 
 fn weight_of_block(block: &[Contender]) -> u64 {
-    block.iter().map(|contender| u64::from(contender.weight)).sum()
+    block
+        .iter()
+        .map(|contender| u64::from(contender.weight))
+        .sum()
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Numbers of sessions, locks and elections for the metrics page. They are updated when keys are attached to leases and
-//! detached, so reading them costs no key reads.
+//! Numbers of sessions, locks and elections for the metrics page. They are updated when keys are
+//! attached to leases and detached, so reading them costs no key reads.
 //!
 //! ```text
 //! /<namespace>/_sessions/<session>
@@ -74,7 +74,9 @@ impl ResourceCounts {
     /// Stops counting a key that [`Self::add`] has counted.
     pub fn remove(&mut self, key: &Bytes) {
         let mut is_last = |line: usize| {
-            let Some(keys) = self.lines.get_mut(&key[..line]) else { return 0 };
+            let Some(keys) = self.lines.get_mut(&key[..line]) else {
+                return 0;
+            };
             *keys -= 1;
             let is_last = *keys == 0;
             if is_last {
@@ -94,7 +96,8 @@ impl ResourceCounts {
 fn owner_of(key: &[u8]) -> Option<Owner> {
     let (_, rest) = namespace_of(key)?;
     let mut parts = rest.split(|byte| *byte == b'/');
-    let (folder, name) = (std::str::from_utf8(parts.next()?).ok()?, parts.next()?);
+    let folder = std::str::from_utf8(parts.next()?).ok()?;
+    let name = parts.next()?;
     if folder == SESSION_RECORDS.trim_matches('/') {
         return Some(Owner::Session);
     }
@@ -102,7 +105,9 @@ fn owner_of(key: &[u8]) -> Option<Owner> {
     parts.next()?;
     let line = key.len() - rest.len() + folder.len() + 1 + name.len();
     match ResourceKind::of_folder(folder)? {
-        ResourceKind::Locks | ResourceKind::RwLocks | ResourceKind::Semaphores => Some(Owner::Lock(line)),
+        ResourceKind::Locks | ResourceKind::RwLocks | ResourceKind::Semaphores => {
+            Some(Owner::Lock(line))
+        }
         ResourceKind::Elections | ResourceKind::PriorityElections => Some(Owner::Election(line)),
         _ => None,
     }
@@ -134,12 +139,22 @@ mod tests {
         ];
         let keys = keys.map(|key: &'static str| Bytes::from(key));
         keys.iter().for_each(|key| tally.add(key));
-        assert_eq!(tally.in_use(), InUse { sessions: 1, locks: 5, elections: 2 });
+        assert_eq!(
+            tally.in_use(),
+            InUse {
+                sessions: 1,
+                locks: 5,
+                elections: 2
+            }
+        );
         tally.remove(&keys[1]);
         assert_eq!(tally.in_use().locks, 5);
         tally.remove(&keys[2]);
         assert_eq!(tally.in_use().locks, 4);
-        keys.iter().skip(3).chain(&keys[..1]).for_each(|key| tally.remove(key));
+        keys.iter()
+            .skip(3)
+            .chain(&keys[..1])
+            .for_each(|key| tally.remove(key));
         assert_eq!(tally.in_use(), InUse::default());
         assert!(tally.lines.is_empty());
     }

@@ -1,6 +1,7 @@
 //! Kinds of resources in a namespace. Each has a folder, in keys and in paths.
 //!
-//! The comment of a kind is also its description in `openapi/`. The texts after the folder are its row in `docs/recipes.md`.
+//! The comment of a kind is also its description in `openapi/`. The texts after the folder are its
+//! row in `docs/recipes.md`.
 
 use model::namespace_of;
 
@@ -47,8 +48,8 @@ macro_rules! resource_kinds {
 }
 
 resource_kinds! {
-    /// Locks with one holder at a time. Clients wait in a queue, and each holder has a higher fencing token. The keys are those of etcd's
-    /// locks, so `etcdctl lock` takes the same locks.
+    /// Locks with one holder at a time. Clients wait in a queue, and each holder has a higher
+    /// fencing token. The keys are those of etcd's locks, so `etcdctl lock` takes the same locks.
     Locks "locks": "a lock" for "one client at a time: a job, a migration, a file",
     /// Sets of locks that a client takes in one step, all or none. So two sets never deadlock.
     LockSets "lock-sets": "a lock set" for "several locks at once, all or none, without a deadlock",
@@ -56,19 +57,23 @@ resource_kinds! {
     RwLocks "rw-locks": "a read-write lock" for "many readers or one writer",
     /// Semaphores with a limited number of permits. The server keeps the limit.
     Semaphores "semaphores": "a semaphore" for "at most N clients at a time: connections, licences, downloads",
-    /// Elections with one leader at a time, who has a fencing token. The oldest candidate leads next. `etcdctl elect` takes part in them.
+    /// Elections with one leader at a time, who has a fencing token. The oldest candidate leads
+    /// next. `etcdctl elect` takes part in them.
     Elections "elections": "an election" for "one replica that works, and that all others can find",
     /// Priority elections, in which the candidate with the highest priority leads next.
     PriorityElections "priority-elections": "a priority election" for "one replica that works, chosen by its priority",
-    /// Queues that give each message to one worker at a time, at least once. After too many attempts, a message becomes a dead letter.
+    /// Queues that give each message to one worker at a time, at least once. After too many
+    /// attempts, a message becomes a dead letter.
     Queues "queues": "a queue" for "to share out work, and to give it to another worker if one dies",
-    /// Schedules that put a message into a queue whenever it is due, once for all replicas of a service.
+    /// Schedules that put a message into a queue whenever it is due, once for all replicas of a
+    /// service.
     Schedules "schedules": "a schedule" for "a job that runs at fixed times, once for all replicas",
     /// Groups of clients. A member belongs to its group for as long as its session lives.
     Groups "groups": "a group" for "a list of the clients that are running",
     /// Barriers at which clients wait until another client opens the barrier.
     Barriers "barriers": "a barrier" for "many clients to wait for an event, such as a new schema",
-    /// Double barriers at which clients wait until all parties have entered, and again until all have left.
+    /// Double barriers at which clients wait until all parties have entered, and again until all
+    /// have left.
     DoubleBarriers "double-barriers": "a double barrier" for "N clients to begin together and to end together",
     /// Cyclic barriers at which all parties wait for each other in every round.
     CyclicBarriers "cyclic-barriers": "a cyclic barrier" for "N clients to meet again in each round",
@@ -85,42 +90,65 @@ impl ResourceKind {
         Self::ALL.into_iter().find(|kind| kind.folder() == folder)
     }
 
-    /// Whether its names can be prefixes of etcd keys. All keys of such a kind are below one prefix, except records of
-    /// claims.
+    /// Whether its names can be prefixes of etcd keys. All keys of such a kind are below one
+    /// prefix, except records of claims.
     #[must_use]
     pub const fn may_be_verbatim(self) -> bool {
-        matches!(self, Self::Locks | Self::RwLocks | Self::Semaphores | Self::LockSets | Self::Elections)
+        matches!(
+            self,
+            Self::Locks | Self::RwLocks | Self::Semaphores | Self::LockSets | Self::Elections
+        )
     }
 
-    /// Whether a claim of this kind can have this key: it is below a resource of the kind, or in no folder of recipes, timers
-    /// or plain keys.
+    /// Whether a claim of this kind can have this key: it is below a resource of the kind, or in no
+    /// folder of recipes, timers or plain keys.
     pub(crate) fn admits(self, key: &[u8]) -> bool {
-        let is_timer = key.strip_prefix(TIMERS).is_some_and(|rest| rest.starts_with(b"/"));
+        let is_timer = key
+            .strip_prefix(TIMERS)
+            .is_some_and(|rest| rest.starts_with(b"/"));
         let is_plain = namespace_of(key).is_some_and(|(_, rest)| rest.starts_with(b"kv/"));
-        !is_timer && self.name_in(key).map_or_else(|| !is_plain && !is_managed(key), |name| name.contains(&b'/'))
+        !is_timer
+            && self.name_in(key).map_or_else(
+                || !is_plain && !is_managed(key),
+                |name| name.contains(&b'/'),
+            )
     }
 
     /// The rest of a key in the folder of this kind.
     pub(crate) fn name_in(self, key: &[u8]) -> Option<&[u8]> {
-        namespace_of(key)?.1.strip_prefix(self.folder().as_bytes())?.strip_prefix(b"/")
+        namespace_of(key)?
+            .1
+            .strip_prefix(self.folder().as_bytes())?
+            .strip_prefix(b"/")
     }
 
-    /// Prefix of the keys that name a namespace's resources of this kind. `None` in namespace `-`, where names have no
-    /// common prefix.
+    /// Prefix of the keys that name a namespace's resources of this kind. `None` in namespace `-`,
+    /// where names have no common prefix.
     #[must_use]
     pub fn names_in(self, namespace: &Namespace) -> Option<String> {
-        let meta = if matches!(self, Self::Semaphores | Self::LockSets) { "_meta/" } else { "" };
-        (!namespace.is_verbatim()).then(|| format!("/{}/{meta}{}/", namespace.as_str(), self.folder()))
+        let meta = if matches!(self, Self::Semaphores | Self::LockSets) {
+            "_meta/"
+        } else {
+            ""
+        };
+        (!namespace.is_verbatim())
+            .then(|| format!("/{}/{meta}{}/", namespace.as_str(), self.folder()))
     }
 }
 
-/// Whether recipes manage the keys below the folder of this key. Clients that write such keys can give one lock to two holders.
+/// Whether recipes manage the keys below the folder of this key. Clients that write such keys can
+/// give one lock to two holders.
 #[must_use]
 pub fn is_managed(key: &[u8]) -> bool {
-    let folder = namespace_of(key).and_then(|(_, rest)| Some(&rest[..rest.iter().position(|byte| *byte == b'/')?]));
-    let Some(folder) = folder.and_then(|folder| std::str::from_utf8(folder).ok()) else { return false };
-    matches!(folder, "_sessions" | "_requests" | "_notices" | "_meta" | "config")
-        || ResourceKind::of_folder(folder).is_some()
+    let folder = namespace_of(key)
+        .and_then(|(_, rest)| Some(&rest[..rest.iter().position(|byte| *byte == b'/')?]));
+    let Some(folder) = folder.and_then(|folder| std::str::from_utf8(folder).ok()) else {
+        return false;
+    };
+    matches!(
+        folder,
+        "_sessions" | "_requests" | "_notices" | "_meta" | "config"
+    ) || ResourceKind::of_folder(folder).is_some()
 }
 
 #[cfg(test)]
@@ -139,11 +167,23 @@ mod tests {
 
     #[test]
     fn recipes_manage_the_folders_of_their_kinds() {
-        for key in ["/a/locks/x/1f", "/a/latches/", "/a/_meta/locks/x", "/a/_sessions/1f", "/a/config/shop/prod/latest"]
-        {
+        for key in [
+            "/a/locks/x/1f",
+            "/a/latches/",
+            "/a/_meta/locks/x",
+            "/a/_sessions/1f",
+            "/a/config/shop/prod/latest",
+        ] {
             assert!(is_managed(key.as_bytes()), "{key}");
         }
-        for key in ["/a/locks", "/a/kv/locks/x", "/a/colour", "locks/x/1f", "/a/", "\u{0}"] {
+        for key in [
+            "/a/locks",
+            "/a/kv/locks/x",
+            "/a/colour",
+            "locks/x/1f",
+            "/a/",
+            "\u{0}",
+        ] {
             assert!(!is_managed(key.as_bytes()), "{key}");
         }
     }

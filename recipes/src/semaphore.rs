@@ -1,8 +1,10 @@
-//! Limits of semaphores. A limit is state of the server, not an argument of clients, which could disagree about it.
+//! Limits of semaphores. A limit is state of the server, not an argument of clients, which could
+//! disagree about it.
 //!
-//! Claims are served in order of arrival: those at the front of the line hold that fit within the limit together. If
-//! the limit falls below the number of permits in use, no holder loses its permit. `settled` records the last claim
-//! that held then, and new ones wait until the line has drained.
+//! Claims are served in order of arrival: those at the front of the line hold that fit within the
+//! limit together. If the limit falls below the number of permits in use, no holder loses its
+//! permit. `settled` records the last claim that held then, and new ones wait until the line has
+//! drained.
 
 use bytes::Bytes;
 use model::{LeaseId, Revision, wire};
@@ -49,7 +51,9 @@ impl SemaphoreLimit {
     }
 
     fn write(self) -> Bytes {
-        serde_json::to_vec(&self).expect("numbers are always JSON").into()
+        serde_json::to_vec(&self)
+            .expect("numbers are always JSON")
+            .into()
     }
 
     /// The last claim that holds regardless of the limit.
@@ -59,7 +63,8 @@ impl SemaphoreLimit {
 
     /// Number of holders at the front of the line.
     pub(crate) fn holders(self, line: &Queue) -> usize {
-        line.ahead_of(self.settled().next(), b"").max(line.within(u64::from(self.limit)))
+        line.ahead_of(self.settled().next(), b"")
+            .max(line.within(u64::from(self.limit)))
     }
 }
 
@@ -75,14 +80,24 @@ impl SetLimit {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<LimitOutcome, L::Fault> {
-        let known = ledger.get(&self.key)?.map(|kv| SemaphoreLimit::read(&kv.value));
+        let known = ledger
+            .get(&self.key)?
+            .map(|kv| SemaphoreLimit::read(&kv.value));
         let previous = known.map(|known| known.limit);
         if previous != Some(self.limit) {
             let line = ledger.contenders(&self.prefix)?;
             let holders = known.unwrap_or_default().holders(line);
             let last = holders.checked_sub(1).and_then(|ahead| line.nth(ahead));
             let settled = last.map_or(0, |last| last.create_revision.get());
-            ledger.put(self.key.clone(), SemaphoreLimit { limit: self.limit, settled }.write(), LeaseId::NONE)?;
+            ledger.put(
+                self.key.clone(),
+                SemaphoreLimit {
+                    limit: self.limit,
+                    settled,
+                }
+                .write(),
+                LeaseId::NONE,
+            )?;
         }
         Ok(LimitOutcome { previous })
     }

@@ -1,10 +1,11 @@
 //! Sessions: a session is a lease, with a record on it.
 //!
-//! Opening one grants the lease and writes the record in the same revision, so neither is visible without the other.
-//! Closing one revokes the lease, which deletes the record and all claims. That needs no recipe.
+//! Opening one grants the lease and writes the record in the same revision, so neither is visible
+//! without the other. Closing one revokes the lease, which deletes the record and all claims. That
+//! needs no recipe.
 //!
-//! A session that is opened together with a claim belongs to that claim alone: it ends in the revision in which the
-//! claim's key is deleted.
+//! A session that is opened together with a claim belongs to that claim alone: it ends in the
+//! revision in which the claim's key is deleted.
 
 use bytes::Bytes;
 use model::{LeaseId, wire};
@@ -40,14 +41,21 @@ impl Session {
         }
     }
 
-    /// Checks the session of a party whose key is below `prefix`. The record of a new session would be a party there.
+    /// Checks the session of a party whose key is below `prefix`. The record of a new session would
+    /// be a party there.
     pub(crate) fn check_below(&self, prefix: &Bytes) -> Result<(), Invalid> {
         if prefix.is_empty() {
             return Err(Invalid::EmptyPrefix);
         }
         self.check()?;
-        let is_party = self.new_record().is_some_and(|record| record.starts_with(prefix));
-        if is_party { Err(Invalid::RecordContends) } else { Ok(()) }
+        let is_party = self
+            .new_record()
+            .is_some_and(|record| record.starts_with(prefix));
+        if is_party {
+            Err(Invalid::RecordContends)
+        } else {
+            Ok(())
+        }
     }
 
     /// The key of the record of a new session.
@@ -80,8 +88,8 @@ pub struct OpenSession {
 
 wire!(OpenSession { lease, ttl, record });
 
-/// Opens a session whose id a client chose. It can be the id of an ended session, so other clients cannot use the new
-/// one: see [`Ledger::is_foreign`].
+/// Opens a session whose id a client chose. It can be the id of an ended session, so other clients
+/// cannot use the new one: see [`Ledger::is_foreign`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenChosenSession {
     /// The session.
@@ -111,8 +119,8 @@ pub enum SessionOutcome {
         /// Its TTL in seconds.
         ttl: i64,
     },
-    /// A lease with that id exists, or the record of a chosen id; nothing was changed. After a lost reply it may be the session of this same request.
-    /// Compare its record to find out.
+    /// A lease with that id exists, or the record of a chosen id; nothing was changed. After a lost
+    /// reply it may be the session of this same request. Compare its record to find out.
     Conflict {
         /// The id.
         lease: LeaseId,
@@ -127,21 +135,33 @@ impl OpenSession {
         if !(1..=TTL_SECONDS_MAX).contains(&self.ttl) {
             return Err(Invalid::TtlOutOfRange);
         }
-        self.record.as_ref().map_or(Ok(()), |record| check_key(&record.key))
+        self.record
+            .as_ref()
+            .map_or(Ok(()), |record| check_key(&record.key))
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<SessionOutcome, L::Fault> {
         let lease = self.lease;
         if let Some(ttl) = ledger.lease_ttl(lease) {
-            self.record.iter().try_for_each(|record| ledger.permit_to_take_part(&record.key))?;
+            self.record
+                .iter()
+                .try_for_each(|record| ledger.permit_to_take_part(&record.key))?;
             return Ok(SessionOutcome::Conflict { lease, ttl });
         }
         self.write(None, ledger)?;
-        Ok(SessionOutcome::Opened { lease, ttl: self.ttl })
+        Ok(SessionOutcome::Opened {
+            lease,
+            ttl: self.ttl,
+        })
     }
 
-    /// Opens the session, which ends with `key` if one is given. The caller has checked that the lease does not exist.
-    pub(crate) fn write<L: Ledger>(&self, key: Option<&Bytes>, ledger: &mut L) -> Result<(), L::Fault> {
+    /// Opens the session, which ends with `key` if one is given. The caller has checked that the
+    /// lease does not exist.
+    pub(crate) fn write<L: Ledger>(
+        &self,
+        key: Option<&Bytes>,
+        ledger: &mut L,
+    ) -> Result<(), L::Fault> {
         ledger.grant_lease(self.lease, self.ttl, key);
         match &self.record {
             Some(record) => ledger.put(record.key.clone(), record.value.clone(), self.lease),
@@ -157,13 +177,19 @@ impl OpenChosenSession {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<SessionOutcome, L::Fault> {
         let OpenSession { lease, ttl, record } = &self.open;
-        // Another client can have written the record before. The settings of a rewritten record would not count.
+        // Another client can have written the record before. The settings of a rewritten record
+        // would not count.
         if let Some(record) = record
             && ledger.lease_ttl(*lease).is_none()
-            && ledger.as_member(|ledger| ledger.get(&record.key))?.is_some()
+            && ledger
+                .as_member(|ledger| ledger.get(&record.key))?
+                .is_some()
         {
             ledger.permit_to_take_part(&record.key)?;
-            return Ok(SessionOutcome::Conflict { lease: *lease, ttl: *ttl });
+            return Ok(SessionOutcome::Conflict {
+                lease: *lease,
+                ttl: *ttl,
+            });
         }
         let outcome = self.open.apply(ledger)?;
         ledger.mark_as_chosen(self.open.lease);
@@ -173,5 +199,9 @@ impl OpenChosenSession {
 
 /// Refuses ids that clients' sessions cannot have.
 pub(crate) fn check_lease(lease: LeaseId) -> Result<(), Invalid> {
-    if lease.get() >= 1 && !lease.is_of_the_cluster() { Ok(()) } else { Err(Invalid::LeaseOutOfRange) }
+    if lease.get() >= 1 && !lease.is_of_the_cluster() {
+        Ok(())
+    } else {
+        Err(Invalid::LeaseOutOfRange)
+    }
 }

@@ -1,7 +1,8 @@
 //! Bounds for JSON in the store.
 //!
-//! A client may write any value to the key of a record, and parsed JSON can need a hundred times the memory of its
-//! text. So each kind of record has a bound, which the records of Quorate never exceed. A larger record is unreadable.
+//! A client may write any value to the key of a record, and parsed JSON can need a hundred times
+//! the memory of its text. So each kind of record has a bound, which the records of Quorate never
+//! exceed. A larger record is unreadable.
 
 use std::str::FromStr;
 
@@ -27,35 +28,51 @@ pub struct RecordBound {
 
 impl RecordBound {
     /// The bound of a record with a few numbers and short texts.
-    pub const SMALL: Self = Self { bytes: 64 * 1024, values: 64 };
+    pub const SMALL: Self = Self {
+        bytes: 64 * 1024,
+        values: 64,
+    };
 
     /// Parses a record; `None` if it is invalid or exceeds the bound.
     #[must_use]
     pub fn read<T: DeserializeOwned>(self, text: &[u8]) -> Option<T> {
         // Each value needs a byte, so a short text needs no count.
-        let fits = text.len() <= self.bytes && (text.len() <= self.values || count(text).0 <= self.values);
-        if fits { serde_json::from_slice(text).ok() } else { None }
+        let fits =
+            text.len() <= self.bytes && (text.len() <= self.values || count(text).0 <= self.values);
+        if fits {
+            serde_json::from_slice(text).ok()
+        } else {
+            None
+        }
     }
 }
 
-/// Estimates the memory in bytes that a JSON text needs when it is parsed. This is much faster than parsing.
+/// Estimates the memory in bytes that a JSON text needs when it is parsed. This is much faster than
+/// parsing.
 #[must_use]
 pub fn json_memory(text: &[u8]) -> usize {
     let (values, objects) = count(text);
     text.len() + values * VALUE_BYTES + objects * OBJECT_BYTES
 }
 
-/// The number of 32 bits after `beginning` at the front of a text. One command can read a number from each key of a long
-/// line, so this function looks at only a few bytes.
+/// The number of 32 bits after `beginning` at the front of a text. One command can read a number
+/// from each key of a long line, so this function looks at only a few bytes.
 pub(crate) fn number_after<N: FromStr>(beginning: &[u8], text: &[u8]) -> Option<N> {
     let rest = text.strip_prefix(beginning)?;
-    let length = rest.iter().take(NUMBER_BYTES_MAX).take_while(|byte| matches!(byte, b'0'..=b'9' | b'-')).count();
+    let length = rest
+        .iter()
+        .take(NUMBER_BYTES_MAX)
+        .take_while(|byte| matches!(byte, b'0'..=b'9' | b'-'))
+        .count();
     std::str::from_utf8(&rest[..length]).ok()?.parse().ok()
 }
 
-/// Counts the values and the objects in a JSON text. An empty object or array counts as if it had one member.
+/// Counts the values and the objects in a JSON text. An empty object or array counts as if it had
+/// one member.
 fn count(text: &[u8]) -> (usize, usize) {
-    let (mut values, mut objects, mut is_in_string) = (0, 0, false);
+    let mut values = 0;
+    let mut objects = 0;
+    let mut is_in_string = false;
     let mut bytes = text.iter();
     while let Some(byte) = bytes.next() {
         match byte {
@@ -81,7 +98,13 @@ mod tests {
 
     #[test]
     fn a_record_beyond_its_bound_is_unreadable() {
-        let read = |text: &str| RecordBound { bytes: 8, values: 2 }.read::<Vec<u32>>(text.as_bytes());
+        let read = |text: &str| {
+            RecordBound {
+                bytes: 8,
+                values: 2,
+            }
+            .read::<Vec<u32>>(text.as_bytes())
+        };
         assert_eq!(read("[1,2345]"), Some(vec![1, 2345]));
         assert_eq!((read("[1,23456]"), read("[1,2,3]")), (None, None));
     }

@@ -1,7 +1,8 @@
 //! Stored outcomes, so that a repeated request gets the original answer.
 //!
-//! All members write the same bytes, whatever their version: a changed form gets a new tag. Messages are not copied.
-//! While the loan of a message lasts, its key has the content; afterwards the answer is that the loan is over.
+//! All members write the same bytes, whatever their version: a changed form gets a new tag.
+//! Messages are not copied. While the loan of a message lasts, its key has the content; afterwards
+//! the answer is that the loan is over.
 
 use bytes::{Bytes, BytesMut};
 use model::{CodecError, KeyValue, LeaseId, Revision, Wire, put_bytes, wire};
@@ -18,11 +19,23 @@ pub(crate) enum StoredOutcome {
     /// A latch was counted down.
     Latch { remaining: u64, count: u64 },
     /// A counter was increased. The key's value is the number itself.
-    Counter { value: i64, key: Bytes, created: Revision, written: Revision, version: i64, lease: LeaseId },
+    Counter {
+        value: i64,
+        key: Bytes,
+        created: Revision,
+        written: Revision,
+        version: i64,
+        lease: LeaseId,
+    },
     /// A message was sent.
     Sent { message: Bytes },
     /// A message was taken: its key, and the loan.
-    Loan { message: Bytes, hold: Bytes, token: Revision, attempt: u64 },
+    Loan {
+        message: Bytes,
+        hold: Bytes,
+        token: Revision,
+        attempt: u64,
+    },
     /// A session was notified.
     Notified { token: Revision },
     /// A draft was edited.
@@ -32,7 +45,11 @@ pub(crate) enum StoredOutcome {
     /// A rollout was controlled.
     Controlled(Rollout),
     /// A party arrived at this generation of a cyclic barrier, with a new session.
-    Arrival { lease: LeaseId, ttl: i64, generation: u64 },
+    Arrival {
+        lease: LeaseId,
+        ttl: i64,
+        generation: u64,
+    },
 }
 
 wire! { StoredOutcome:
@@ -62,21 +79,47 @@ mod document {
 }
 
 impl StoredOutcome {
-    /// The part of an outcome to store; none if the command changed nothing that a repetition would change again.
+    /// The part of an outcome to store; none if the command changed nothing that a repetition would
+    /// change again.
     pub(crate) fn of(outcome: &Outcome) -> Option<Self> {
         Some(match outcome.clone() {
-            Outcome::OpenSession(SessionOutcome::Opened { lease, ttl }) => Self::Session { lease, ttl },
-            Outcome::CountDown(LatchOutcome::Counted { remaining, count, is_changed: true }) => {
-                Self::Latch { remaining, count }
+            Outcome::OpenSession(SessionOutcome::Opened { lease, ttl }) => {
+                Self::Session { lease, ttl }
             }
+            Outcome::CountDown(LatchOutcome::Counted {
+                remaining,
+                count,
+                is_changed: true,
+            }) => Self::Latch { remaining, count },
             Outcome::Increment(CounterOutcome::Changed { value, counter }) => {
-                let KeyValue { key, create_revision: created, mod_revision: written, version, lease, .. } = counter;
-                Self::Counter { value, key, created, written, version, lease }
+                let KeyValue {
+                    key,
+                    create_revision: created,
+                    mod_revision: written,
+                    version,
+                    lease,
+                    ..
+                } = counter;
+                Self::Counter {
+                    value,
+                    key,
+                    created,
+                    written,
+                    version,
+                    lease,
+                }
             }
             Outcome::Send(message) => Self::Sent { message },
-            Outcome::Take(TakeOutcome::Taken { message, hold, attempt }) => {
-                Self::Loan { message: message.key, hold: hold.key, token: hold.create_revision, attempt }
-            }
+            Outcome::Take(TakeOutcome::Taken {
+                message,
+                hold,
+                attempt,
+            }) => Self::Loan {
+                message: message.key,
+                hold: hold.key,
+                token: hold.create_revision,
+                attempt,
+            },
             Outcome::Notify(NotifyOutcome::Notified { token }) => Self::Notified { token },
             Outcome::EditDraft(EditOutcome::Edited { before }) => Self::Edited { before },
             Outcome::Publish(PublishOutcome::Published { version }) => Self::Published { version },
@@ -87,15 +130,22 @@ impl StoredOutcome {
 
     /// The outcome of opening a session.
     pub(crate) const fn session(open: &OpenSession) -> Self {
-        Self::Session { lease: open.lease, ttl: open.ttl }
+        Self::Session {
+            lease: open.lease,
+            ttl: open.ttl,
+        }
     }
 
     /// The outcome of an arrival at a cyclic barrier, if the party arrived.
     pub(crate) const fn arrival(open: &OpenSession, outcome: &Outcome) -> Option<Self> {
         match outcome {
-            Outcome::Arrive(ArriveOutcome::Waiting { generation, .. } | ArriveOutcome::Tripped { generation }) => {
-                Some(Self::Arrival { lease: open.lease, ttl: open.ttl, generation: *generation })
-            }
+            Outcome::Arrive(
+                ArriveOutcome::Waiting { generation, .. } | ArriveOutcome::Tripped { generation },
+            ) => Some(Self::Arrival {
+                lease: open.lease,
+                ttl: open.ttl,
+                generation: *generation,
+            }),
             _ => None,
         }
     }
@@ -114,20 +164,46 @@ impl StoredOutcome {
             Self::Session { lease, ttl } | Self::Arrival { lease, ttl, .. } => {
                 Outcome::OpenSession(SessionOutcome::Opened { lease, ttl })
             }
-            Self::Latch { remaining, count } => {
-                Outcome::CountDown(LatchOutcome::Counted { remaining, count, is_changed: true })
-            }
-            Self::Counter { value, key, created, written, version, lease } => {
+            Self::Latch { remaining, count } => Outcome::CountDown(LatchOutcome::Counted {
+                remaining,
+                count,
+                is_changed: true,
+            }),
+            Self::Counter {
+                value,
+                key,
+                created,
+                written,
+                version,
+                lease,
+            } => {
                 let text = value.to_string().into();
-                let counter =
-                    KeyValue { key, value: text, create_revision: created, mod_revision: written, version, lease };
+                let counter = KeyValue {
+                    key,
+                    value: text,
+                    create_revision: created,
+                    mod_revision: written,
+                    version,
+                    lease,
+                };
                 Outcome::Increment(CounterOutcome::Changed { value, counter })
             }
             Self::Sent { message } => Outcome::Send(message),
-            Self::Loan { message, hold, token, attempt } => {
-                let hold = ledger.get(&hold)?.filter(|hold| hold.create_revision == token);
+            Self::Loan {
+                message,
+                hold,
+                token,
+                attempt,
+            } => {
+                let hold = ledger
+                    .get(&hold)?
+                    .filter(|hold| hold.create_revision == token);
                 Outcome::Take(match (ledger.get(&message)?, hold) {
-                    (Some(message), Some(hold)) => TakeOutcome::Taken { message, hold, attempt },
+                    (Some(message), Some(hold)) => TakeOutcome::Taken {
+                        message,
+                        hold,
+                        attempt,
+                    },
                     (_, _) => TakeOutcome::Over,
                 })
             }

@@ -15,14 +15,14 @@ pub(crate) struct History {
     pub(crate) holds: Vec<Hold>,
     /// Keys that only holders of a lock write, with values that begin with their token and a colon.
     pub(crate) guarded: Vec<String>,
-    /// Prefixes of keys that are also written without recorded requests. Revisions with only such keys need no
-    /// explanation.
+    /// Prefixes of keys that are also written without recorded requests. Revisions with only such
+    /// keys need no explanation.
     pub(crate) unrecorded: Vec<String>,
-    /// Time in microseconds for which an unrenewed lease may still have keys after twice its TTL; none disables the
-    /// check.
+    /// Time in microseconds for which an unrenewed lease may still have keys after twice its TTL;
+    /// none disables the check.
     pub(crate) lease_slack: Option<Instant>,
-    /// The highest revision in a request for a compaction. Up to this revision, events of watches may lack the previous
-    /// value.
+    /// The highest revision in a request for a compaction. Up to this revision, events of watches
+    /// may lack the previous value.
     pub(crate) compacted: Revision,
 }
 
@@ -49,8 +49,13 @@ pub(crate) enum Test {
 /// One operation of a request. A request has at most one on each key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Op {
-    /// Writes a value with a lease, or with 0 for none. Every put of a history has a different value.
-    Put { key: String, value: String, lease: i64 },
+    /// Writes a value with a lease, or with 0 for none. Every put of a history has a different
+    /// value.
+    Put {
+        key: String,
+        value: String,
+        lease: i64,
+    },
     /// Removes a key.
     Delete(String),
     /// Reads a key.
@@ -89,7 +94,12 @@ pub(crate) struct Request {
 impl Request {
     /// Returns a request with one operation. It has no conditions and is linearizable.
     pub(crate) fn one(op: Op) -> Self {
-        Self { tests: Vec::new(), then: vec![op], otherwise: Vec::new(), consistency: Consistency::Linearizable }
+        Self {
+            tests: Vec::new(),
+            then: vec![op],
+            otherwise: Vec::new(),
+            consistency: Consistency::Linearizable,
+        }
     }
 }
 
@@ -136,8 +146,8 @@ pub(crate) struct Event {
     pub(crate) before: Option<KeyValue>,
 }
 
-/// The record of one watcher, over all its connections. After a reconnection it continues with the revision after its
-/// last event.
+/// The record of one watcher, over all its connections. After a reconnection it continues with the
+/// revision after its last event.
 #[derive(Clone, Debug)]
 pub(crate) struct WatchRecord {
     /// Name of the watcher, for messages.

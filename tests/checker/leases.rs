@@ -1,29 +1,56 @@
-//! Checks leases. After an acknowledged renewal, a lease is valid for its whole TTL, counted from the time when the client *sent* the renewal. The
-//! end of a lease deletes its keys. A lease that has ended never returns.
+//! Checks leases. After an acknowledged renewal, a lease is valid for its whole TTL, counted from
+//! the time when the client *sent* the renewal. The end of a lease deletes its keys. A lease that
+//! has ended never returns.
 
 use std::collections::BTreeMap;
 
 use super::Violation;
 use super::history::{
-    Answer, Consistency, Done, History, Instant, KeyValue, LeaseCall, LeaseOutcome, LeaseRecord, Outcome, Revision,
+    Answer, Consistency, Done, History, Instant, KeyValue, LeaseCall, LeaseOutcome, LeaseRecord,
+    Outcome, Revision,
 };
 use super::log::Log;
 use super::serial::Replay;
 
 /// Checks all leases.
-pub(crate) fn check(history: &History, log: &Log, replay: &Replay, violations: &mut Vec<Violation>) {
+pub(crate) fn check(
+    history: &History,
+    log: &Log,
+    replay: &Replay,
+    violations: &mut Vec<Violation>,
+) {
     let mut by_lease: BTreeMap<i64, Vec<&LeaseRecord>> = BTreeMap::new();
     for record in &history.leases {
         by_lease.entry(record.lease).or_default().push(record);
     }
-    let end = history.records.iter().map(|record| record.returned).max().unwrap_or(0);
+    let end = history
+        .records
+        .iter()
+        .map(|record| record.returned)
+        .max()
+        .unwrap_or(0);
     for (lease, records) in by_lease {
         let ended = replay.lease_ends.get(&lease).copied();
-        let life = Life { lease, records, ended, seen_to_end: ended.and_then(|revision| log.first_seen(revision)) };
-        let found = [life.early(), life.risen(), life.late(end, history.lease_slack, replay), life.written_after(log)];
-        let shown = life.told_gone().and_then(|gone| shown_after(history, lease, gone));
+        let life = Life {
+            lease,
+            records,
+            ended,
+            seen_to_end: ended.and_then(|revision| log.first_seen(revision)),
+        };
+        let found = [
+            life.early(),
+            life.risen(),
+            life.late(end, history.lease_slack, replay),
+            life.written_after(log),
+        ];
+        let shown = life
+            .told_gone()
+            .and_then(|gone| shown_after(history, lease, gone));
         let found = found.into_iter().flatten().chain(shown);
-        violations.extend(found.map(|what| Violation { check: "lease", what: format!("lease {lease:x} {what}") }));
+        violations.extend(found.map(|what| Violation {
+            check: "lease",
+            what: format!("lease {lease:x} {what}"),
+        }));
     }
 }
 
@@ -40,7 +67,10 @@ struct Life<'a> {
 impl Life<'_> {
     /// Returns the time at which a client first learned that the lease has ended.
     fn told_gone(&self) -> Option<Instant> {
-        let gone = self.records.iter().filter(|record| record.outcome == LeaseOutcome::Gone);
+        let gone = self
+            .records
+            .iter()
+            .filter(|record| record.outcome == LeaseOutcome::Gone);
         gone.map(|record| record.returned).min()
     }
 
@@ -52,58 +82,92 @@ impl Life<'_> {
     /// Returns the violation if the lease ended although an acknowledged renewal was still valid.
     fn early(&self) -> Option<String> {
         let gone = self.known_gone()?;
-        if self.records.iter().any(|record| record.call == LeaseCall::Revoke && record.called <= gone) {
+        if self
+            .records
+            .iter()
+            .any(|record| record.call == LeaseCall::Revoke && record.called <= gone)
+        {
             return None;
         }
-        let held_until =
-            self.renewals().filter(|(called, _)| *called <= gone).map(|(called, ttl)| called + ttl).max()?;
-        (gone < held_until).then(|| format!("was gone at {gone} us, but had been renewed until {held_until}"))
+        let held_until = self
+            .renewals()
+            .filter(|(called, _)| *called <= gone)
+            .map(|(called, ttl)| called + ttl)
+            .max()?;
+        (gone < held_until)
+            .then(|| format!("was gone at {gone} us, but had been renewed until {held_until}"))
     }
 
     /// Returns the violation if a member renewed the lease after its end was known.
     fn risen(&self) -> Option<String> {
         let gone = self.known_gone()?;
         let (called, _) = self.renewals().find(|(called, _)| *called > gone)?;
-        Some(format!("was gone at {gone} us, but was renewed by a call at {called}"))
+        Some(format!(
+            "was gone at {gone} us, but was renewed by a call at {called}"
+        ))
     }
 
-    /// Returns the violation if the lease did not end, although no client had renewed it for long. An election may restart its TTL once, but not
-    /// repeatedly.
+    /// Returns the violation if the lease did not end, although no client had renewed it for long.
+    /// An election may restart its TTL once, but not repeatedly.
     fn late(&self, end: Instant, slack: Option<Instant>, replay: &Replay) -> Option<String> {
         let (_, ttl) = self.renewals().last()?;
         replay.last.of_lease(self.lease).next()?;
         let last = self.records.iter().map(|record| record.returned).max()?;
         let due = last + 2 * ttl + slack?;
-        (end > due).then(|| format!("was last renewed before {last} us for {ttl}, and still has keys at {end}"))
+        (end > due).then(|| {
+            format!("was last renewed before {last} us for {ttl}, and still has keys at {end}")
+        })
     }
 
     /// Returns the violation if a key was attached to the lease after its end.
     fn written_after(&self, log: &Log) -> Option<String> {
         let ended = self.ended?;
-        let late = log.iter().filter(|(revision, _)| *revision > ended).find(|(_, events)| {
-            events.iter().any(|event| event.put.as_ref().is_some_and(|put| put.lease == self.lease))
-        });
-        late.map(|(revision, _)| format!("ended at revision {ended}, but {revision} attaches a key to it"))
+        let late = log
+            .iter()
+            .filter(|(revision, _)| *revision > ended)
+            .find(|(_, events)| {
+                events.iter().any(|event| {
+                    event
+                        .put
+                        .as_ref()
+                        .is_some_and(|put| put.lease == self.lease)
+                })
+            });
+        late.map(|(revision, _)| {
+            format!("ended at revision {ended}, but {revision} attaches a key to it")
+        })
     }
 
     /// Returns the acknowledged grants and renewals: the time when each was sent, and its TTL.
     fn renewals(&self) -> impl Iterator<Item = (Instant, u64)> {
-        self.records.iter().filter_map(|record| match record.outcome {
-            LeaseOutcome::Alive(ttl) => Some((record.called, ttl)),
-            LeaseOutcome::Gone | LeaseOutcome::Unknown => None,
-        })
+        self.records
+            .iter()
+            .filter_map(|record| match record.outcome {
+                LeaseOutcome::Alive(ttl) => Some((record.called, ttl)),
+                LeaseOutcome::Gone | LeaseOutcome::Unknown => None,
+            })
     }
 }
 
-/// Returns the violation if a linearizable read found a key of the lease after a client had learned of the end.
+/// Returns the violation if a linearizable read found a key of the lease after a client had learned
+/// of the end.
 fn shown_after(history: &History, lease: i64, gone: Instant) -> Option<String> {
-    let shows = |answer: &Answer| answer.results.iter().flat_map(shown).any(|kv| kv.lease == lease);
+    let shows = |answer: &Answer| {
+        answer
+            .results
+            .iter()
+            .flat_map(shown)
+            .any(|kv| kv.lease == lease)
+    };
     let shown = history.records.iter().find(|record| {
         record.called > gone
             && record.request.consistency == Consistency::Linearizable
             && matches!(&record.outcome, Outcome::Answered(answer) if shows(answer))
     })?;
-    Some(format!("was gone at {gone} us, but a request at {} still finds a key of it", shown.called))
+    Some(format!(
+        "was gone at {gone} us, but a request at {} still finds a key of it",
+        shown.called
+    ))
 }
 
 fn shown(done: &Done) -> &[KeyValue] {

@@ -1,18 +1,24 @@
-//! Checks that each key is linearizable, by its values only. The method is Wing and Gong's search, with Lowe's memory of visited states.
+//! Checks that each key is linearizable, by its values only. The method is Wing and Gong's search,
+//! with Lowe's memory of visited states.
 //!
-//! This check ignores revisions, so it is independent of [`super::serial`]. It treats a transaction of several keys as a separate operation on each
-//! key. Every linearizable history allows that. It leaves out keys that ever had a lease, because these can be deleted without a request. It also
+//! This check ignores revisions, so it is independent of [`super::serial`]. It treats a transaction
+//! of several keys as a separate operation on each key. Every linearizable history allows that. It
+//! leaves out keys that ever had a lease, because these can be deleted without a request. It also
 //! leaves out lists, because their keys are not known before.
 //!
-//! Answers to writes have the previous value. So histories are nearly deterministic, and the search is short. A request with an unknown outcome may
-//! take effect at any time after its call, or never.
+//! Answers to writes have the previous value. So histories are nearly deterministic, and the search
+//! is short. A request with an unknown outcome may take effect at any time after its call, or
+//! never.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use super::Violation;
-use super::history::{Answer, Consistency, Done, History, Instant, KeyValue, Op, Outcome, Record, Test};
+use super::history::{
+    Answer, Consistency, Done, History, Instant, KeyValue, Op, Outcome, Record, Test,
+};
 
-/// Largest number of states that the search visits for one key. More is a failure. The limit is far above the usual number.
+/// Largest number of states that the search visits for one key. More is a failure. The limit is far
+/// above the usual number.
 const STATES_MAX: usize = 2_000_000;
 
 /// The value of a key. None if the key does not exist.
@@ -22,7 +28,8 @@ type Value<'a> = Option<&'a str>;
 #[derive(Clone, Debug)]
 struct Step<'a> {
     called: Instant,
-    /// Time of the answer. None if the outcome is unknown: the step may happen at any time, or never.
+    /// Time of the answer. None if the outcome is unknown: the step may happen at any time, or
+    /// never.
     returned: Option<Instant>,
     /// The required previous value. None if it is unknown.
     requires: Option<Value<'a>>,
@@ -36,20 +43,31 @@ pub(crate) fn check(history: &History, violations: &mut Vec<Violation>) {
     let mut by_key: BTreeMap<&str, Vec<Step<'_>>> = BTreeMap::new();
     for record in &history.records {
         for (key, step) in steps(record) {
-            if !leased.contains(key) && !history.unrecorded.iter().any(|prefix| key.starts_with(prefix.as_str())) {
+            if !leased.contains(key)
+                && !history
+                    .unrecorded
+                    .iter()
+                    .any(|prefix| key.starts_with(prefix.as_str()))
+            {
                 by_key.entry(key).or_default().push(step);
             }
         }
     }
     for (key, steps) in by_key {
         if let Err(what) = search(&relevant(steps)) {
-            violations.push(Violation { check: "linearizability", what: format!("key {key:?}: {what}") });
+            violations.push(Violation {
+                check: "linearizability",
+                what: format!("key {key:?}: {what}"),
+            });
         }
     }
 }
 
 fn leased_keys(history: &History) -> BTreeSet<&str> {
-    let ops = history.records.iter().flat_map(|record| record.request.then.iter().chain(&record.request.otherwise));
+    let ops = history
+        .records
+        .iter()
+        .flat_map(|record| record.request.then.iter().chain(&record.request.otherwise));
     ops.filter_map(|op| match op {
         Op::Put { key, lease, .. } if *lease != 0 => Some(key.as_str()),
         _ => None,
@@ -69,25 +87,40 @@ fn steps(record: &Record) -> Vec<(&str, Step<'_>)> {
 }
 
 fn answered<'a>(record: &'a Record, answer: &'a Answer) -> Vec<(&'a str, Step<'a>)> {
-    let branch = if answer.passed { &record.request.then } else { &record.request.otherwise };
-    let step = |requires, becomes| Step { called: record.called, returned: Some(record.returned), requires, becomes };
+    let branch = if answer.passed {
+        &record.request.then
+    } else {
+        &record.request.otherwise
+    };
+    let step = |requires, becomes| Step {
+        called: record.called,
+        returned: Some(record.returned),
+        requires,
+        becomes,
+    };
     let mut steps = Vec::new();
     for (op, done) in branch.iter().zip(&answer.results) {
         match (op, done) {
             (Op::Put { key, value, .. }, Done::Put(before)) => {
-                steps.push((key.as_str(), step(Some(value_of(before)), Some(Some(value.as_str())))));
+                steps.push((
+                    key.as_str(),
+                    step(Some(value_of(before)), Some(Some(value.as_str()))),
+                ));
             }
             (Op::Delete(key), Done::Deleted(before)) => {
                 steps.push((key.as_str(), step(Some(value_of(before)), Some(None))))
             }
-            (Op::Get(key), Done::Got(found)) => steps.push((key.as_str(), step(Some(value_of(found)), None))),
+            (Op::Get(key), Done::Got(found)) => {
+                steps.push((key.as_str(), step(Some(value_of(found)), None)))
+            }
             _ => {}
         }
     }
     steps
 }
 
-/// Returns the possible effects of a request with an unknown outcome. Its tests must have passed, because the other branch only reads.
+/// Returns the possible effects of a request with an unknown outcome. Its tests must have passed,
+/// because the other branch only reads.
 fn unknown(record: &Record) -> Vec<(&str, Step<'_>)> {
     let request = &record.request;
     let required = |key: &str| {
@@ -97,12 +130,19 @@ fn unknown(record: &Record) -> Vec<(&str, Step<'_>)> {
             Test::Value(..) | Test::Created(..) => None,
         })
     };
-    let step = |key, becomes| Step { called: record.called, returned: None, requires: required(key), becomes };
+    let step = |key, becomes| Step {
+        called: record.called,
+        returned: None,
+        requires: required(key),
+        becomes,
+    };
     request
         .then
         .iter()
         .filter_map(|op| match op {
-            Op::Put { key, value, .. } => Some((key.as_str(), step(key, Some(Some(value.as_str()))))),
+            Op::Put { key, value, .. } => {
+                Some((key.as_str(), step(key, Some(Some(value.as_str())))))
+            }
             Op::Delete(key) => Some((key.as_str(), step(key, Some(None)))),
             Op::Get(_) | Op::List(_) => None,
         })
@@ -113,11 +153,14 @@ fn value_of(kv: &Option<KeyValue>) -> Value<'_> {
     kv.as_ref().map(|kv| kv.value.as_str())
 }
 
-/// Omits unknown puts whose value was never read: either they did not happen, or another unread write replaced them.
+/// Omits unknown puts whose value was never read: either they did not happen, or another unread
+/// write replaced them.
 fn relevant(mut steps: Vec<Step<'_>>) -> Vec<Step<'_>> {
     let seen: HashSet<Value<'_>> = steps.iter().filter_map(|step| step.requires).collect();
     steps.retain(|step| {
-        step.returned.is_some() || step.becomes == Some(None) || step.becomes.is_some_and(|v| seen.contains(&v))
+        step.returned.is_some()
+            || step.becomes == Some(None)
+            || step.becomes.is_some_and(|v| seen.contains(&v))
     });
     steps.sort_by_key(|step| step.called);
     steps
@@ -136,22 +179,37 @@ impl Point<'_> {
     }
 }
 
-/// Searches an order of the steps in which each step finds its required value. No step may happen before its call or after its return.
+/// Searches an order of the steps in which each step finds its required value. No step may happen
+/// before its call or after its return.
 fn search(steps: &[Step<'_>]) -> Result<(), String> {
     let mut visited = HashSet::new();
-    let mut open = vec![Point { happened: vec![0; steps.len().div_ceil(64)], value: None }];
-    let (mut furthest, mut stuck) = (0, String::new());
+    let mut open = vec![Point {
+        happened: vec![0; steps.len().div_ceil(64)],
+        value: None,
+    }];
+    let mut furthest = 0;
+    let mut stuck = String::new();
     while let Some(point) = open.pop() {
         // Pending operations must happen before the first of them returns.
-        let waiting = || steps.iter().enumerate().filter(|(index, _)| !point.has(*index));
-        let Some(horizon) = waiting().filter_map(|(_, step)| step.returned).min() else { return Ok(()) };
+        let waiting = || {
+            steps
+                .iter()
+                .enumerate()
+                .filter(|(index, _)| !point.has(*index))
+        };
+        let Some(horizon) = waiting().filter_map(|(_, step)| step.returned).min() else {
+            return Ok(());
+        };
         let now = waiting().take_while(|(_, step)| step.called <= horizon);
         let can: Vec<usize> = now
             .filter(|(_, step)| step.requires.is_none_or(|value| value == point.value))
             .map(|(index, _)| index)
             .collect();
         // A read that finds the current value can happen now, because it excludes no other order.
-        let read = can.iter().find(|index| steps[**index].becomes.is_none()).copied();
+        let read = can
+            .iter()
+            .find(|index| steps[**index].becomes.is_none())
+            .copied();
         for index in read.map_or(can, |read| vec![read]) {
             let mut next = point.clone();
             next.happened[index / 64] |= 1 << (index % 64);
@@ -160,15 +218,29 @@ fn search(steps: &[Step<'_>]) -> Result<(), String> {
                 open.push(next);
             }
         }
-        let done = point.happened.iter().map(|bits| bits.count_ones()).sum::<u32>();
+        let done = point
+            .happened
+            .iter()
+            .map(|bits| bits.count_ones())
+            .sum::<u32>();
         if done >= furthest {
             let next: Vec<_> = waiting().take(3).map(|(_, step)| step).collect();
-            (furthest, stuck) =
-                (done, format!("{done} of {} steps in order, then {:?} and {next:?}", steps.len(), point.value));
+            (furthest, stuck) = (
+                done,
+                format!(
+                    "{done} of {} steps in order, then {:?} and {next:?}",
+                    steps.len(),
+                    point.value
+                ),
+            );
         }
         if visited.len() > STATES_MAX {
             return Err(format!("no answer within {STATES_MAX} states: {stuck}"));
         }
     }
-    if steps.iter().all(|step| step.returned.is_none()) { Ok(()) } else { Err(format!("there is no order: {stuck}")) }
+    if steps.iter().all(|step| step.returned.is_none()) {
+        Ok(())
+    } else {
+        Err(format!("there is no order: {stuck}"))
+    }
 }

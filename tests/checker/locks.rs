@@ -1,7 +1,7 @@
-//! Checks locks and elections. When a client receives a lock, its claim exists and is the oldest one of this lock. Its
-//! token is its create revision. Tokens rise in the order of grants. The claim stays as long as the client may assume
-//! that it holds. No two clients hold a lock at the same time. The writes of the guarded key have rising tokens,
-//! whatever the clients assume.
+//! Checks locks and elections. When a client receives a lock, its claim exists and is the oldest
+//! one of this lock. Its token is its create revision. Tokens rise in the order of grants. The
+//! claim stays as long as the client may assume that it holds. No two clients hold a lock at the
+//! same time. The writes of the guarded key have rising tokens, whatever the clients assume.
 
 use std::collections::BTreeMap;
 
@@ -21,13 +21,20 @@ pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation
         let unfounded = holds.iter().filter_map(|hold| unfounded(hold, &claims));
         let taken = holds.iter().filter_map(|hold| taken(hold, &claims, log));
         let found = unfounded.chain(taken);
-        violations.extend(found.map(|what| Violation { check: "lock", what: format!("{prefix}: {what}") }));
+        violations.extend(found.map(|what| Violation {
+            check: "lock",
+            what: format!("{prefix}: {what}"),
+        }));
         holds.sort_by_key(|hold| hold.from);
         for pair in holds.windows(2) {
             let [first, second] = [pair[0], pair[1]];
             if second.token <= first.token || second.from < first.until {
-                let what = format!("{prefix}: {first:?} and {second:?} are out of order or overlap");
-                violations.push(Violation { check: "lock", what });
+                let what =
+                    format!("{prefix}: {first:?} and {second:?} are out of order or overlap");
+                violations.push(Violation {
+                    check: "lock",
+                    what,
+                });
             }
         }
     }
@@ -36,13 +43,24 @@ pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation
 /// Checks that the writes of guarded keys have rising tokens.
 fn check_guarded(history: &History, log: &Log, violations: &mut Vec<Violation>) {
     let mut highest: BTreeMap<&str, Revision> = BTreeMap::new();
-    let puts = log.iter().flat_map(|(_, events)| events).filter_map(|event| event.put.as_ref());
+    let puts = log
+        .iter()
+        .flat_map(|(_, events)| events)
+        .filter_map(|event| event.put.as_ref());
     for put in puts.filter(|put| history.guarded.contains(&put.key)) {
-        let token = put.value.split(':').next().and_then(|token| token.parse().ok()).unwrap_or(0);
+        let token = put
+            .value
+            .split(':')
+            .next()
+            .and_then(|token| token.parse().ok())
+            .unwrap_or(0);
         let highest = highest.entry(&put.key).or_insert(token);
         if token < *highest {
             let what = format!("{put:?} after a write with token {highest}");
-            violations.push(Violation { check: "lock", what });
+            violations.push(Violation {
+                check: "lock",
+                what,
+            });
         }
         *highest = token.max(*highest);
     }
@@ -61,10 +79,17 @@ impl<'a> Claim<'a> {
         let mut claims: Vec<Self> = Vec::new();
         for (revision, events) in log.iter() {
             for event in events.iter().filter(|event| event.key.starts_with(prefix)) {
-                let alive = claims.iter_mut().rev().find(|claim| claim.key == event.key && claim.deleted.is_none());
+                let alive = claims
+                    .iter_mut()
+                    .rev()
+                    .find(|claim| claim.key == event.key && claim.deleted.is_none());
                 match (alive, &event.put) {
                     (Some(claim), None) => claim.deleted = Some(revision),
-                    (None, Some(_)) => claims.push(Claim { key: &event.key, created: revision, deleted: None }),
+                    (None, Some(_)) => claims.push(Claim {
+                        key: &event.key,
+                        created: revision,
+                        deleted: None,
+                    }),
                     (Some(_), Some(_)) | (None, None) => {}
                 }
             }
@@ -79,17 +104,26 @@ impl<'a> Claim<'a> {
 
 /// Returns the violation if the claim was not the oldest one at the revision of the grant.
 fn unfounded(hold: &Hold, claims: &[Claim<'_>]) -> Option<String> {
-    let oldest = claims.iter().filter(|claim| claim.exists_at(hold.revision)).min_by_key(|claim| claim.created);
+    let oldest = claims
+        .iter()
+        .filter(|claim| claim.exists_at(hold.revision))
+        .min_by_key(|claim| claim.created);
     match oldest {
         Some(claim) if claim.key == hold.key && claim.created == hold.token => None,
-        Some(claim) => Some(format!("{hold:?}, but the oldest claim is {} of revision {}", claim.key, claim.created)),
+        Some(claim) => Some(format!(
+            "{hold:?}, but the oldest claim is {} of revision {}",
+            claim.key, claim.created
+        )),
         None => Some(format!("{hold:?}, but no claim exists at that revision")),
     }
 }
 
-/// Returns the violation if the claim ended although its holder had not released it and could not assume its loss.
+/// Returns the violation if the claim ended although its holder had not released it and could not
+/// assume its loss.
 fn taken(hold: &Hold, claims: &[Claim<'_>], log: &Log) -> Option<String> {
-    let claim = claims.iter().find(|claim| claim.key == hold.key && claim.created == hold.token)?;
+    let claim = claims
+        .iter()
+        .find(|claim| claim.key == hold.key && claim.created == hold.token)?;
     let gone = log.first_seen(claim.deleted?)?;
     (gone < hold.until).then(|| format!("{hold:?}, but its claim was gone at {gone} us"))
 }

@@ -1,5 +1,5 @@
-//! The log of the store, from the watchers of the whole store: every revision with its events, and the time when a
-//! watcher first received it.
+//! The log of the store, from the watchers of the whole store: every revision with its events, and
+//! the time when a watcher first received it.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -21,8 +21,8 @@ struct Seen {
 }
 
 impl Log {
-    /// Joins the records of all watchers of the whole store. Missing revisions are violations, and so are different
-    /// events at the same revision.
+    /// Joins the records of all watchers of the whole store. Missing revisions are violations, and
+    /// so are different events at the same revision.
     pub(crate) fn of(watches: &[WatchRecord]) -> (Self, Vec<Violation>) {
         let mut log = Self::default();
         let mut violations = Vec::new();
@@ -36,23 +36,38 @@ impl Log {
         let mut expected = 2;
         for revision in log.revisions.keys() {
             if *revision != expected {
-                violations.push(violation(format!("revisions {expected} to {} were seen by nobody", revision - 1)));
+                violations.push(violation(format!(
+                    "revisions {expected} to {} were seen by nobody",
+                    revision - 1
+                )));
             }
             expected = revision + 1;
         }
         (log, violations)
     }
 
-    fn join(&mut self, watcher: &str, at: Instant, events: &[Event], violations: &mut Vec<Violation>) {
+    fn join(
+        &mut self,
+        watcher: &str,
+        at: Instant,
+        events: &[Event],
+        violations: &mut Vec<Violation>,
+    ) {
         let Some(first) = events.first() else { return };
         match self.revisions.entry(first.revision) {
-            Entry::Vacant(vacant) => drop(vacant.insert(Seen { events: events.to_vec(), first: at })),
+            Entry::Vacant(vacant) => drop(vacant.insert(Seen {
+                events: events.to_vec(),
+                first: at,
+            })),
             Entry::Occupied(mut occupied) => {
                 let seen = occupied.get_mut();
                 seen.first = seen.first.min(at);
                 if !same(&seen.events, events) {
-                    let (revision, others) = (first.revision, &seen.events);
-                    violations.push(violation(format!("{watcher} saw {events:?} at {revision}, others {others:?}")));
+                    let revision = first.revision;
+                    let others = &seen.events;
+                    violations.push(violation(format!(
+                        "{watcher} saw {events:?} at {revision}, others {others:?}"
+                    )));
                 }
             }
         }
@@ -60,7 +75,9 @@ impl Log {
 
     /// Returns the events of a revision. Empty if no watcher has received it.
     pub(crate) fn events(&self, revision: Revision) -> &[Event] {
-        self.revisions.get(&revision).map_or(&[], |seen| &seen.events)
+        self.revisions
+            .get(&revision)
+            .map_or(&[], |seen| &seen.events)
     }
 
     /// Returns the time when a watcher first received a revision.
@@ -70,19 +87,26 @@ impl Log {
 
     /// Returns all events, ordered by revision.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Revision, &[Event])> {
-        self.revisions.iter().map(|(revision, seen)| (*revision, seen.events.as_slice()))
+        self.revisions
+            .iter()
+            .map(|(revision, seen)| (*revision, seen.events.as_slice()))
     }
 
     /// Returns the last revision. It is 1 if the store is empty.
     pub(crate) fn head(&self) -> Revision {
-        self.revisions.last_key_value().map_or(1, |(revision, _)| *revision)
+        self.revisions
+            .last_key_value()
+            .map_or(1, |(revision, _)| *revision)
     }
 }
 
-/// Whether two watchers received the same changes. This ignores previous values, because one of them may lack these
-/// after a compaction.
+/// Whether two watchers received the same changes. This ignores previous values, because one of
+/// them may lack these after a compaction.
 pub(crate) fn same(a: &[Event], b: &[Event]) -> bool {
-    a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.key == b.key && a.revision == b.revision && a.put == b.put)
+    a.len() == b.len()
+        && a.iter()
+            .zip(b)
+            .all(|(a, b)| a.key == b.key && a.revision == b.revision && a.put == b.put)
 }
 
 fn violation(what: String) -> Violation {

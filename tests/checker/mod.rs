@@ -1,17 +1,24 @@
 //! Checks the histories of clients against the guarantees of the API.
 //!
-//! A [`History`] has the records of all clients: requests and answers with their times, watches with every message, leases, and locks. [`check`]
-//! returns all violations of five guarantees. Each has its own file:
+//! A [`History`] has the records of all clients: requests and answers with their times, watches
+//! with every message, leases, and locks. [`check`] returns all violations of five guarantees. Each
+//! has its own file:
 //!
-//! - [`serial`]: strict serializability. Every answer equals that of a replay of the store's log at the answer's revision, and revisions respect real
-//!   time. This takes O(n log n), because the revisions show the order;
-//! - [`linear`]: linearizability of each key by its values. It ignores revisions, so it is an independent check;
-//! - [`watching`]: watchers receive all events once, in order, and none before the requested revision;
-//! - [`leases`]: a lease is valid for its TTL after each acknowledged renewal. Its end deletes its keys, and it never returns;
-//! - [`locks`]: tokens rise, the claim of a holder is the oldest one and stays, and no two clients hold a lock at the same time.
+//! - [`serial`]: strict serializability. Every answer equals that of a replay of the store's log at
+//!   the answer's revision, and revisions respect real time. This takes O(n log n), because the
+//!   revisions show the order;
+//! - [`linear`]: linearizability of each key by its values. It ignores revisions, so it is an
+//!   independent check;
+//! - [`watching`]: watchers receive all events once, in order, and none before the requested
+//!   revision;
+//! - [`leases`]: a lease is valid for its TTL after each acknowledged renewal. Its end deletes its
+//!   keys, and it never returns;
+//! - [`locks`]: tokens rise, the claim of a holder is the oldest one and stays, and no two clients
+//!   hold a lock at the same time.
 //!
-//! The log comes from watchers of the whole store. The checks also find acknowledged writes that it lacks. This code uses no clock and no tasks, so
-//! tests with real processes and the simulation share it.
+//! The log comes from watchers of the whole store. The checks also find acknowledged writes that it
+//! lacks. This code uses no clock and no tasks, so tests with real processes and the simulation
+//! share it.
 
 pub(crate) mod history;
 pub(crate) mod leases;

@@ -18,7 +18,10 @@ impl State {
 
     /// Returns all keys under a prefix, in order.
     pub(crate) fn list<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a KeyValue> {
-        self.keys.range(prefix.to_owned()..).map(|(_, kv)| kv).take_while(move |kv| kv.key.starts_with(prefix))
+        self.keys
+            .range(prefix.to_owned()..)
+            .map(|(_, kv)| kv)
+            .take_while(move |kv| kv.key.starts_with(prefix))
     }
 
     /// Returns the keys that are attached to a lease.
@@ -26,14 +29,28 @@ impl State {
         self.keys.values().filter(move |kv| kv.lease == lease)
     }
 
-    /// Returns the answer to a request and its changes, if this state executes it at `revision`. The state itself does
-    /// not change.
+    /// Returns the answer to a request and its changes, if this state executes it at `revision`.
+    /// The state itself does not change.
     pub(crate) fn answer(&self, request: &Request, revision: Revision) -> (Answer, Vec<Event>) {
         let passed = request.tests.iter().all(|test| self.passes(test));
-        let branch = if passed { &request.then } else { &request.otherwise };
+        let branch = if passed {
+            &request.then
+        } else {
+            &request.otherwise
+        };
         let mut events = Vec::new();
-        let results = branch.iter().map(|op| self.perform(op, revision, &mut events)).collect();
-        (Answer { revision, passed, results }, events)
+        let results = branch
+            .iter()
+            .map(|op| self.perform(op, revision, &mut events))
+            .collect();
+        (
+            Answer {
+                revision,
+                passed,
+                results,
+            },
+            events,
+        )
     }
 
     /// Applies the changes of a revision.
@@ -49,7 +66,9 @@ impl State {
     fn passes(&self, test: &Test) -> bool {
         match test {
             Test::Value(key, value) => self.get(key).is_some_and(|kv| kv.value == *value),
-            Test::Created(key, revision) => self.get(key).map_or(0, |kv| kv.create_revision) == *revision,
+            Test::Created(key, revision) => {
+                self.get(key).map_or(0, |kv| kv.create_revision) == *revision
+            }
         }
     }
 
@@ -60,17 +79,37 @@ impl State {
             Op::Delete(key) => {
                 let before = self.get(key).cloned();
                 if before.is_some() {
-                    events.push(Event { key: key.clone(), revision, put: None, before: before.clone() });
+                    events.push(Event {
+                        key: key.clone(),
+                        revision,
+                        put: None,
+                        before: before.clone(),
+                    });
                 }
                 Done::Deleted(before)
             }
             Op::Put { key, value, lease } => {
                 let before = self.get(key).cloned();
-                let (create_revision, version) =
-                    before.as_ref().map_or((revision, 1), |kv| (kv.create_revision, kv.version + 1));
-                let (key, value, lease) = (key.clone(), value.clone(), *lease);
-                let put = KeyValue { key: key.clone(), value, create_revision, mod_revision: revision, version, lease };
-                events.push(Event { key, revision, put: Some(put), before: before.clone() });
+                let (create_revision, version) = before
+                    .as_ref()
+                    .map_or((revision, 1), |kv| (kv.create_revision, kv.version + 1));
+                let key = key.clone();
+                let value = value.clone();
+                let lease = *lease;
+                let put = KeyValue {
+                    key: key.clone(),
+                    value,
+                    create_revision,
+                    mod_revision: revision,
+                    version,
+                    lease,
+                };
+                events.push(Event {
+                    key,
+                    revision,
+                    put: Some(put),
+                    before: before.clone(),
+                });
                 Done::Put(before)
             }
         }

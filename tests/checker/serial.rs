@@ -1,18 +1,24 @@
-//! Checks strict serializability by revisions. It replays the log once, and compares every answer with the model.
+//! Checks strict serializability by revisions. It replays the log once, and compares every answer
+//! with the model.
 //!
-//! - An answer at revision r belongs to the write of r, or to a request that changed nothing. The first must equal the result of the model on the
-//!   state before r, the second the result on the state at r.
-//! - Every revision of the log is one acknowledged write, one write with an unknown outcome, or the end of one lease with all its keys. A write with
-//!   an unknown outcome explains one revision at most, and none before its call.
-//! - Revisions respect real time. Before a request begins, clients and watchers have learned of some revisions. A write gets a higher revision than
-//!   all of these, and a linearizable read no lower one. So a write is in the log before a client sees it, and never before its call.
+//! - An answer at revision r belongs to the write of r, or to a request that changed nothing. The
+//!   first must equal the result of the model on the state before r, the second the result on the
+//!   state at r.
+//! - Every revision of the log is one acknowledged write, one write with an unknown outcome, or the
+//!   end of one lease with all its keys. A write with an unknown outcome explains one revision at
+//!   most, and none before its call.
+//! - Revisions respect real time. Before a request begins, clients and watchers have learned of
+//!   some revisions. A write gets a higher revision than all of these, and a linearizable read no
+//!   lower one. So a write is in the log before a client sees it, and never before its call.
 //!
 //! A serializable read may be old, but it must equal the state at its revision.
 
 use std::collections::BTreeMap;
 
 use super::Violation;
-use super::history::{Consistency, Event, History, Instant, Op, Outcome, Record, Request, Revision};
+use super::history::{
+    Consistency, Event, History, Instant, Op, Outcome, Record, Request, Revision,
+};
 use super::log::{Log, same};
 use super::model::State;
 
@@ -41,12 +47,22 @@ pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation
         let mut records = by_revision.remove(&revision).unwrap_or_default();
         check_events(&replay.last, events, violations);
         if !events.is_empty() {
-            match records.iter().position(|record| made(&replay.last, record, events)) {
+            match records
+                .iter()
+                .position(|record| made(&replay.last, record, events))
+            {
                 Some(owner) => {
                     let record = records.swap_remove(owner);
                     check_time(record, revision, told.before(record.called) + 1, violations);
                 }
-                None => explain(revision, events, history, &mut unknown, &mut replay, violations),
+                None => explain(
+                    revision,
+                    events,
+                    history,
+                    &mut unknown,
+                    &mut replay,
+                    violations,
+                ),
             }
         }
         replay.last.take(events);
@@ -58,21 +74,29 @@ pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation
         }
     }
     for (revision, records) in by_revision {
-        violations.push(violation(format!("{:?} was answered at {revision}, which nobody saw", records[0].request)));
+        violations.push(violation(format!(
+            "{:?} was answered at {revision}, which nobody saw",
+            records[0].request
+        )));
     }
     replay
 }
 
 /// Whether a record is the write of a revision.
 fn made(before: &State, record: &Record, events: &[Event]) -> bool {
-    let Outcome::Answered(answer) = &record.outcome else { return false };
+    let Outcome::Answered(answer) = &record.outcome else {
+        return false;
+    };
     let (expected, expected_events) = before.answer(&record.request, answer.revision);
     expected == *answer && same(&expected_events, events)
 }
 
-/// Checks an answer that made no revision: it must equal the result on the state at its revision, and the request must not change that state.
+/// Checks an answer that made no revision: it must equal the result on the state at its revision,
+/// and the request must not change that state.
 fn check_unchanging(state: &State, record: &Record, violations: &mut Vec<Violation>) {
-    let Outcome::Answered(answer) = &record.outcome else { return };
+    let Outcome::Answered(answer) = &record.outcome else {
+        return;
+    };
     let (expected, changes) = state.answer(&record.request, answer.revision);
     if !changes.is_empty() {
         violations.push(violation(format!(
@@ -80,11 +104,19 @@ fn check_unchanging(state: &State, record: &Record, violations: &mut Vec<Violati
             record.request
         )));
     } else if expected != *answer {
-        violations.push(violation(format!("{:?} was told {answer:?}, but the log says {expected:?}", record.request)));
+        violations.push(violation(format!(
+            "{:?} was told {answer:?}, but the log says {expected:?}",
+            record.request
+        )));
     }
 }
 
-fn check_time(record: &Record, revision: Revision, lowest: Revision, violations: &mut Vec<Violation>) {
+fn check_time(
+    record: &Record,
+    revision: Revision,
+    lowest: Revision,
+    violations: &mut Vec<Violation>,
+) {
     if revision < lowest {
         violations.push(violation(format!(
             "{:?}, called at {} us, got revision {revision}, though others had been told of {} before",
@@ -98,11 +130,17 @@ fn check_events(before: &State, events: &[Event], violations: &mut Vec<Violation
     for event in events {
         let Some(put) = &event.put else {
             if before.get(&event.key).is_none() {
-                violations.push(violation(format!("{event:?} deletes a key that does not exist")));
+                violations.push(violation(format!(
+                    "{event:?} deletes a key that does not exist"
+                )));
             }
             continue;
         };
-        let request = Request::one(Op::Put { key: put.key.clone(), value: put.value.clone(), lease: put.lease });
+        let request = Request::one(Op::Put {
+            key: put.key.clone(),
+            value: put.value.clone(),
+            lease: put.lease,
+        });
         let (_, expected) = before.answer(&request, event.revision);
         if !same(&expected, std::slice::from_ref(event)) {
             violations.push(violation(format!("{event:?} should be {expected:?}")));
@@ -119,7 +157,12 @@ fn explain(
     replay: &mut Replay,
     violations: &mut Vec<Violation>,
 ) {
-    if events.iter().all(|event| history.unrecorded.iter().any(|prefix| event.key.starts_with(prefix.as_str()))) {
+    if events.iter().all(|event| {
+        history
+            .unrecorded
+            .iter()
+            .any(|prefix| event.key.starts_with(prefix.as_str()))
+    }) {
         return;
     }
     if unknown.use_one(&replay.last, revision, events) {
@@ -129,15 +172,20 @@ fn explain(
         replay.lease_ends.entry(lease).or_insert(revision);
         return;
     }
-    violations.push(violation(format!("nothing that was asked for explains revision {revision}: {events:?}")));
+    violations.push(violation(format!(
+        "nothing that was asked for explains revision {revision}: {events:?}"
+    )));
 }
 
 /// Returns the lease if the events delete all of its keys and nothing else.
 fn ended_lease(before: &State, events: &[Event]) -> Option<i64> {
     let lease = before.get(&events.first()?.key)?.lease;
     let mut of_lease: Vec<&str> = before.of_lease(lease).map(|kv| kv.key.as_str()).collect();
-    let mut deleted: Vec<&str> =
-        events.iter().filter(|event| event.put.is_none()).map(|event| event.key.as_str()).collect();
+    let mut deleted: Vec<&str> = events
+        .iter()
+        .filter(|event| event.put.is_none())
+        .map(|event| event.key.as_str())
+        .collect();
     of_lease.sort_unstable();
     deleted.sort_unstable();
     (lease != 0 && deleted.len() == events.len() && of_lease == deleted).then_some(lease)
@@ -159,7 +207,12 @@ impl Told {
         }
         for delivery in history.watches.iter().flat_map(|watch| &watch.deliveries) {
             seen.extend(delivery.progress.map(|revision| (delivery.at, revision)));
-            seen.extend(delivery.events.last().map(|event| (delivery.at, event.revision)));
+            seen.extend(
+                delivery
+                    .events
+                    .last()
+                    .map(|event| (delivery.at, event.revision)),
+            );
         }
         seen.sort_unstable();
         let mut steps: Vec<(Instant, Revision)> = Vec::new();
@@ -181,28 +234,40 @@ impl Told {
 /// Writes with an unknown outcome, by the keys that they may change.
 struct Unknown<'a> {
     by_key: BTreeMap<&'a str, Vec<usize>>,
-    /// Each request, with the highest revision that was known before its call, and whether it has explained a revision.
+    /// Each request, with the highest revision that was known before its call, and whether it has
+    /// explained a revision.
     requests: Vec<(&'a Request, Revision, bool)>,
 }
 
 impl<'a> Unknown<'a> {
     fn of(history: &'a History, told: &Told) -> Self {
-        let mut all = Self { by_key: BTreeMap::new(), requests: Vec::new() };
-        for record in history.records.iter().filter(|record| record.outcome == Outcome::Unknown) {
+        let mut all = Self {
+            by_key: BTreeMap::new(),
+            requests: Vec::new(),
+        };
+        for record in history
+            .records
+            .iter()
+            .filter(|record| record.outcome == Outcome::Unknown)
+        {
             for op in record.request.then.iter().chain(&record.request.otherwise) {
                 if let Op::Put { key, .. } | Op::Delete(key) = op {
                     all.by_key.entry(key).or_default().push(all.requests.len());
                 }
             }
-            all.requests.push((&record.request, told.before(record.called), false));
+            all.requests
+                .push((&record.request, told.before(record.called), false));
         }
         all
     }
 
-    /// Finds a request with an unknown outcome that explains a revision, and marks it as used. If several fit, any of them is right, because a
-    /// request with an unknown outcome may take effect at any later time, and puts have different values.
+    /// Finds a request with an unknown outcome that explains a revision, and marks it as used. If
+    /// several fit, any of them is right, because a request with an unknown outcome may take effect
+    /// at any later time, and puts have different values.
     fn use_one(&mut self, before: &State, revision: Revision, events: &[Event]) -> bool {
-        let Some(first) = events.first() else { return false };
+        let Some(first) = events.first() else {
+            return false;
+        };
         for index in self.by_key.get(first.key.as_str()).into_iter().flatten() {
             let (request, floor, used) = &mut self.requests[*index];
             if !*used && *floor < revision && same(&before.answer(request, revision).1, events) {
@@ -215,5 +280,8 @@ impl<'a> Unknown<'a> {
 }
 
 fn violation(what: String) -> Violation {
-    Violation { check: "strict serializability", what }
+    Violation {
+        check: "strict serializability",
+        what,
+    }
 }

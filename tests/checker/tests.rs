@@ -1,8 +1,8 @@
 //! Tests of the checks. They accept a correct history, and reject it after any single defect.
 
 use crate::checker::history::{
-    Answer, Consistency, Delivery, Done, Event, History, Hold, Instant, LeaseCall, LeaseOutcome, LeaseRecord, Op,
-    Outcome, Record, Request, Revision, Test, WatchRecord,
+    Answer, Consistency, Delivery, Done, Event, History, Hold, Instant, LeaseCall, LeaseOutcome,
+    LeaseRecord, Op, Outcome, Record, Request, Revision, Test, WatchRecord,
 };
 use crate::checker::model::State;
 use crate::checker::{check, linear};
@@ -21,10 +21,29 @@ struct Store {
 
 impl Store {
     fn new() -> Self {
-        let all = WatchRecord { name: "all".into(), prefix: String::new(), start: 1, deliveries: Vec::new() };
-        let some = WatchRecord { name: "some".into(), prefix: "a".into(), start: 3, deliveries: Vec::new() };
-        let history = History { watches: vec![all, some], lease_slack: Some(5 * SECOND), ..History::default() };
-        Self { state: State::default(), revision: 1, now: 1000, history }
+        let all = WatchRecord {
+            name: "all".into(),
+            prefix: String::new(),
+            start: 1,
+            deliveries: Vec::new(),
+        };
+        let some = WatchRecord {
+            name: "some".into(),
+            prefix: "a".into(),
+            start: 3,
+            deliveries: Vec::new(),
+        };
+        let history = History {
+            watches: vec![all, some],
+            lease_slack: Some(5 * SECOND),
+            ..History::default()
+        };
+        Self {
+            state: State::default(),
+            revision: 1,
+            now: 1000,
+            history,
+        }
     }
 
     /// Executes a request, and appends its record.
@@ -35,7 +54,12 @@ impl Store {
     }
 
     fn record(&mut self, request: Request, outcome: Outcome) {
-        self.history.records.push(Record { called: self.now, returned: self.now + TOOK, request, outcome });
+        self.history.records.push(Record {
+            called: self.now,
+            returned: self.now + TOOK,
+            request,
+            outcome,
+        });
         self.now += 2 * TOOK;
     }
 
@@ -57,9 +81,15 @@ impl Store {
         let at = self.now + TOOK + 2;
         for watch in &mut self.history.watches {
             let mut events = events.clone();
-            events.retain(|event| event.key.starts_with(&watch.prefix) && event.revision >= watch.start);
+            events.retain(|event| {
+                event.key.starts_with(&watch.prefix) && event.revision >= watch.start
+            });
             if !events.is_empty() {
-                watch.deliveries.push(Delivery { at, progress: None, events });
+                watch.deliveries.push(Delivery {
+                    at,
+                    progress: None,
+                    events,
+                });
             }
         }
     }
@@ -72,8 +102,15 @@ impl Store {
     }
 
     fn lease(&mut self, lease: i64, call: LeaseCall, outcome: LeaseOutcome) {
-        let (called, returned) = (self.now, self.now + TOOK);
-        self.history.leases.push(LeaseRecord { called, returned, lease, call, outcome });
+        let called = self.now;
+        let returned = self.now + TOOK;
+        self.history.leases.push(LeaseRecord {
+            called,
+            returned,
+            lease,
+            call,
+            outcome,
+        });
         self.now += 2 * TOOK;
     }
 
@@ -82,24 +119,47 @@ impl Store {
         self.revision += 1;
         let revision = self.revision;
         let keys: Vec<_> = self.state.of_lease(lease).cloned().collect();
-        let events: Vec<Event> =
-            keys.into_iter().map(|kv| Event { key: kv.key.clone(), revision, put: None, before: Some(kv) }).collect();
+        let events: Vec<Event> = keys
+            .into_iter()
+            .map(|kv| Event {
+                key: kv.key.clone(),
+                revision,
+                put: None,
+                before: Some(kv),
+            })
+            .collect();
         self.state.take(&events);
         self.deliver(events);
         self.now += 2 * TOOK;
     }
 
     fn progress(&mut self) {
-        let delivery = Delivery { at: self.now, progress: Some(self.revision), events: Vec::new() };
-        self.history.watches.iter_mut().for_each(|watch| watch.deliveries.push(delivery.clone()));
+        let delivery = Delivery {
+            at: self.now,
+            progress: Some(self.revision),
+            events: Vec::new(),
+        };
+        self.history
+            .watches
+            .iter_mut()
+            .for_each(|watch| watch.deliveries.push(delivery.clone()));
         self.now += TOOK;
     }
 
     fn hold(&mut self, key: &str, last: Instant) {
         let token = self.state.get(key).expect("a claim").create_revision;
-        let (from, revision) = (self.now, self.revision);
-        let (prefix, key) = ("lock/".to_owned(), key.to_owned());
-        self.history.holds.push(Hold { prefix, key, token, from, revision, until: from + last });
+        let from = self.now;
+        let revision = self.revision;
+        let prefix = "lock/".to_owned();
+        let key = key.to_owned();
+        self.history.holds.push(Hold {
+            prefix,
+            key,
+            token,
+            from,
+            revision,
+            until: from + last,
+        });
         self.now += last + TOOK;
     }
 }
@@ -109,7 +169,11 @@ fn put(key: &str, value: &str) -> Request {
 }
 
 fn leased(key: &str, value: &str, lease: i64) -> Request {
-    Request::one(Op::Put { key: key.into(), value: value.into(), lease })
+    Request::one(Op::Put {
+        key: key.into(),
+        value: value.into(),
+        lease,
+    })
 }
 
 fn get(key: &str) -> Request {
@@ -121,14 +185,30 @@ fn delete(key: &str) -> Request {
 }
 
 fn swap(key: &str, old: &str, new: &str) -> Request {
-    let then = vec![Op::Put { key: key.into(), value: new.into(), lease: 0 }];
+    let then = vec![Op::Put {
+        key: key.into(),
+        value: new.into(),
+        lease: 0,
+    }];
     let tests = vec![Test::Value(key.into(), old.into())];
-    Request { tests, then, otherwise: vec![Op::Get(key.into())], consistency: Consistency::Linearizable }
+    Request {
+        tests,
+        then,
+        otherwise: vec![Op::Get(key.into())],
+        consistency: Consistency::Linearizable,
+    }
 }
 
 fn both(value: &str) -> Request {
-    let put = |key: &str| Op::Put { key: key.into(), value: value.into(), lease: 0 };
-    Request { then: vec![put("a"), put("ab"), Op::Delete("b".into())], ..get("a") }
+    let put = |key: &str| Op::Put {
+        key: key.into(),
+        value: value.into(),
+        lease: 0,
+    };
+    Request {
+        then: vec![put("a"), put("ab"), Op::Delete("b".into())],
+        ..get("a")
+    }
 }
 
 /// Returns a correct history with all kinds of requests.
@@ -143,7 +223,10 @@ fn good() -> Store {
     store.request(delete("b"));
     store.request(put("b", "5"));
     store.request(both("6"));
-    store.request(Request { consistency: Consistency::Serializable, ..get("ab") });
+    store.request(Request {
+        consistency: Consistency::Serializable,
+        ..get("ab")
+    });
     store.request(Request::one(Op::List("a".into())));
     store.lost_answer(put("a", "7"));
     store.record(put("a", "8"), Outcome::Unknown);
@@ -174,8 +257,14 @@ fn good() -> Store {
     store.hold("lock/y", 100);
     store.history.guarded.push("guarded".into());
     store.request(put("guarded", "21: a"));
-    let held = Test::Created("lock/y".into(), store.state.get("lock/y").map_or(0, |kv| kv.create_revision));
-    store.request(Request { tests: vec![held], ..put("guarded", "22: b") });
+    let held = Test::Created(
+        "lock/y".into(),
+        store.state.get("lock/y").map_or(0, |kv| kv.create_revision),
+    );
+    store.request(Request {
+        tests: vec![held],
+        ..put("guarded", "22: b")
+    });
     store
 }
 
@@ -184,11 +273,16 @@ fn broken(expected: &str, breaking: impl FnOnce(&mut History)) {
     let mut history = good().history;
     breaking(&mut history);
     let found = check(&history);
-    assert!(found.iter().any(|v| v.to_string().contains(expected)), "{expected:?} is not in {found:#?}");
+    assert!(
+        found.iter().any(|v| v.to_string().contains(expected)),
+        "{expected:?} is not in {found:#?}"
+    );
 }
 
 fn answer(record: &mut Record) -> &mut Answer {
-    let Outcome::Answered(answer) = &mut record.outcome else { panic!("the record is not answered") };
+    let Outcome::Answered(answer) = &mut record.outcome else {
+        panic!("the record is not answered")
+    };
     answer
 }
 
@@ -199,10 +293,16 @@ fn a_good_history_is_good() {
 
 #[test]
 fn a_lost_write_is_found() {
-    broken("revisions 3 to 3 were seen by nobody", |history| drop(history.watches[0].deliveries.remove(1)));
-    broken("which nobody saw", |history| drop(history.watches[0].deliveries.pop()));
+    broken("revisions 3 to 3 were seen by nobody", |history| {
+        drop(history.watches[0].deliveries.remove(1))
+    });
+    broken("which nobody saw", |history| {
+        drop(history.watches[0].deliveries.pop())
+    });
     broken("is not what the log has", |history| {
-        let Some(put) = &mut history.watches[0].deliveries[1].events[0].put else { panic!("a put") };
+        let Some(put) = &mut history.watches[0].deliveries[1].events[0].put else {
+            panic!("a put")
+        };
         put.value = "another".into();
     });
 }
@@ -231,7 +331,9 @@ fn a_stale_serializable_read_is_allowed_and_a_wrong_one_is_found() {
     let old = answer(&mut history.records[9]);
     (old.revision, old.results) = (3, vec![Done::Got(None)]);
     assert_eq!(check(&history), []);
-    broken("but the log says", |history| answer(&mut history.records[9]).results = vec![Done::Got(None)]);
+    broken("but the log says", |history| {
+        answer(&mut history.records[9]).results = vec![Done::Got(None)]
+    });
 }
 
 #[test]
@@ -245,14 +347,22 @@ fn a_read_from_the_future_is_found() {
 
 #[test]
 fn a_wrong_answer_is_found() {
-    broken("but the log says", |history| answer(&mut history.records[4]).passed = true);
-    broken("but the log says", |history| answer(&mut history.records[3]).results = vec![Done::Put(None)]);
-    broken("is not what the log has", |history| answer(&mut history.records[8]).results[2] = Done::Deleted(None));
+    broken("but the log says", |history| {
+        answer(&mut history.records[4]).passed = true
+    });
+    broken("but the log says", |history| {
+        answer(&mut history.records[3]).results = vec![Done::Put(None)]
+    });
+    broken("is not what the log has", |history| {
+        answer(&mut history.records[8]).results[2] = Done::Deleted(None)
+    });
 }
 
 #[test]
 fn a_write_seen_before_it_was_asked_for_is_found() {
-    broken("though others had been told", |history| history.watches[0].deliveries[1].at = 1001);
+    broken("though others had been told", |history| {
+        history.watches[0].deliveries[1].at = 1001
+    });
     broken("though others had been told", |history| {
         (history.records[5].called, history.records[5].returned) = (5 * SECOND, 5 * SECOND);
     });
@@ -268,11 +378,22 @@ fn one_revision_acknowledged_twice_is_found() {
 
 #[test]
 fn a_revision_of_nobody_is_found() {
-    broken("nothing that was asked for explains revision 8", |history| history.records[11].outcome = Outcome::Refused);
-    broken("nothing that was asked for explains revision 9", |history| {
-        history.records.retain(|record| record.request != delete("ab"));
-    });
-    broken("nothing that was asked for explains revision 8", |history| history.records[11].called = 5 * SECOND);
+    broken(
+        "nothing that was asked for explains revision 8",
+        |history| history.records[11].outcome = Outcome::Refused,
+    );
+    broken(
+        "nothing that was asked for explains revision 9",
+        |history| {
+            history
+                .records
+                .retain(|record| record.request != delete("ab"));
+        },
+    );
+    broken(
+        "nothing that was asked for explains revision 8",
+        |history| history.records[11].called = 5 * SECOND,
+    );
 }
 
 #[test]
@@ -284,13 +405,20 @@ fn an_unknown_request_happens_at_most_once() {
     let (_, events) = store.apply(&delete("a"));
     store.deliver(events);
     let found = check(&store.history);
-    assert!(found.iter().any(|v| v.what.contains("nothing that was asked for")), "{found:?}");
+    assert!(
+        found
+            .iter()
+            .any(|v| v.what.contains("nothing that was asked for")),
+        "{found:?}"
+    );
 }
 
 #[test]
 fn events_with_wrong_facts_are_found() {
     broken("should be", |history| {
-        let Some(put) = &mut history.watches[0].deliveries[2].events[0].put else { panic!("a put") };
+        let Some(put) = &mut history.watches[0].deliveries[2].events[0].put else {
+            panic!("a put")
+        };
         put.version = 7;
     });
 }
@@ -323,7 +451,8 @@ fn what_no_order_explains_is_found_without_revisions() {
 fn concurrent_requests_may_happen_in_any_order() {
     let mut store = Store::new();
     store.request(put("a", "1"));
-    let (called, returned) = (store.now, store.now + 50 * TOOK);
+    let called = store.now;
+    let returned = store.now + 50 * TOOK;
     for value in ["2", "3", "4", "5", "6", "7", "8"] {
         store.request(put("a", value));
     }
@@ -341,15 +470,25 @@ fn concurrent_requests_may_happen_in_any_order() {
 
 #[test]
 fn watches_that_skip_repeat_or_reorder_are_found() {
-    broken("some: nothing of", |history| history.watches[1].deliveries.swap(0, 1));
-    broken("some: nothing of", |history| drop(history.watches[1].deliveries.remove(0)));
+    broken("some: nothing of", |history| {
+        history.watches[1].deliveries.swap(0, 1)
+    });
+    broken("some: nothing of", |history| {
+        drop(history.watches[1].deliveries.remove(0))
+    });
     broken("some: an event of 4 after 4", |history| {
         let twice = history.watches[1].deliveries[0].clone();
         history.watches[1].deliveries.insert(1, twice);
     });
-    broken("but the watch starts at 5", |history| history.watches[1].start = 5);
+    broken("but the watch starts at 5", |history| {
+        history.watches[1].start = 5
+    });
     broken("a notice that", |history| {
-        let notice = Delivery { at: 5000, progress: Some(8), events: Vec::new() };
+        let notice = Delivery {
+            at: 5000,
+            progress: Some(8),
+            events: Vec::new(),
+        };
         history.watches[1].deliveries.insert(1, notice);
     });
 }
@@ -357,7 +496,10 @@ fn watches_that_skip_repeat_or_reorder_are_found() {
 #[test]
 fn a_revision_in_two_messages_is_found() {
     broken("in one message at 7", |history| {
-        let delivery = history.watches[1].deliveries.iter_mut().find(|delivery| delivery.events.len() == 2);
+        let delivery = history.watches[1]
+            .deliveries
+            .iter_mut()
+            .find(|delivery| delivery.events.len() == 2);
         let delivery = delivery.expect("a revision of two keys");
         delivery.events.pop();
     });
@@ -375,17 +517,25 @@ fn a_wrong_previous_value_is_found_unless_it_was_compacted() {
 
 #[test]
 fn leases_that_end_early_or_rise_or_stay_are_found() {
-    broken("lease 7 was gone at", |history| history.leases[1].called += SECOND);
+    broken("lease 7 was gone at", |history| {
+        history.leases[1].called += SECOND
+    });
     broken("but had been renewed until", |history| {
         history.leases[3].returned = history.leases[1].returned + SECOND;
     });
     broken("but was renewed by a call", |history| {
-        history.leases.push(LeaseRecord { called: 9 * SECOND, returned: 9 * SECOND, ..history.leases[1].clone() });
+        history.leases.push(LeaseRecord {
+            called: 9 * SECOND,
+            returned: 9 * SECOND,
+            ..history.leases[1].clone()
+        });
     });
     broken("still has keys", |history| {
         for watch in &mut history.watches {
             for delivery in &mut watch.deliveries {
-                delivery.events.retain(|event| event.put.is_some() || !event.key.starts_with("leased"));
+                delivery
+                    .events
+                    .retain(|event| event.put.is_some() || !event.key.starts_with("leased"));
             }
         }
         history.records.last_mut().expect("a record").returned = 60 * SECOND;
@@ -398,10 +548,22 @@ fn keys_of_a_dead_lease_are_found() {
     store.request(leased("leased/3", "12", 7));
     store.request(get("leased/3"));
     let found = check(&store.history);
-    assert!(found.iter().any(|v| v.what.contains("attaches a key to it")), "{found:?}");
-    assert!(found.iter().any(|v| v.what.contains("still finds a key of it")), "{found:?}");
+    assert!(
+        found
+            .iter()
+            .any(|v| v.what.contains("attaches a key to it")),
+        "{found:?}"
+    );
+    assert!(
+        found
+            .iter()
+            .any(|v| v.what.contains("still finds a key of it")),
+        "{found:?}"
+    );
     broken("nothing that was asked for", |history| {
-        let expiry = |delivery: &&mut Delivery| delivery.events.len() == 2 && delivery.events[0].key == "leased/1";
+        let expiry = |delivery: &&mut Delivery| {
+            delivery.events.len() == 2 && delivery.events[0].key == "leased/1"
+        };
         let expiry = history.watches[0].deliveries.iter_mut().find(expiry);
         expiry.expect("an expiry").events.pop();
     });
@@ -409,14 +571,23 @@ fn keys_of_a_dead_lease_are_found() {
 
 #[test]
 fn locks_held_twice_or_without_a_claim_are_found() {
-    broken("out of order or overlap", |history| history.holds[0].until += 200);
     broken("out of order or overlap", |history| {
-        let (first, second) = (history.holds[0].from, history.holds[1].from);
+        history.holds[0].until += 200
+    });
+    broken("out of order or overlap", |history| {
+        let first = history.holds[0].from;
+        let second = history.holds[1].from;
         (history.holds[0].from, history.holds[1].from) = (second, first);
     });
-    broken("but the oldest claim is lock/x", |history| history.holds[1].revision = history.holds[0].revision);
-    broken("but no claim exists", |history| history.holds[0].revision = 3);
-    broken("but the oldest claim is", |history| history.holds[1].token += 1);
+    broken("but the oldest claim is lock/x", |history| {
+        history.holds[1].revision = history.holds[0].revision
+    });
+    broken("but no claim exists", |history| {
+        history.holds[0].revision = 3
+    });
+    broken("but the oldest claim is", |history| {
+        history.holds[1].token += 1
+    });
 }
 
 #[test]
@@ -427,7 +598,12 @@ fn a_claim_that_goes_while_its_holder_believes_in_it_is_found() {
     assert_eq!(check(&store.history), [], "it was given up");
     store.history.holds[1].until = store.now + SECOND;
     let found = check(&store.history);
-    assert!(found.iter().any(|v| v.what.contains("but its claim was gone")), "{found:?}");
+    assert!(
+        found
+            .iter()
+            .any(|v| v.what.contains("but its claim was gone")),
+        "{found:?}"
+    );
 }
 
 #[test]
@@ -435,5 +611,10 @@ fn guarded_writes_out_of_order_are_found() {
     let mut store = good();
     store.request(put("guarded", "21: late"));
     let found = check(&store.history);
-    assert!(found.iter().any(|v| v.what.contains("after a write with token 22")), "{found:?}");
+    assert!(
+        found
+            .iter()
+            .any(|v| v.what.contains("after a write with token 22")),
+        "{found:?}"
+    );
 }

@@ -1,5 +1,5 @@
-//! Checks watches. Watchers receive all events once, in order, all events of a revision together, and none before the
-//! requested revision.
+//! Checks watches. Watchers receive all events once, in order, all events of a revision together,
+//! and none before the requested revision.
 
 use super::Violation;
 use super::history::{Event, History, Revision, WatchRecord};
@@ -12,8 +12,17 @@ pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation
         let mut reached = watch.start - 1;
         let before = violations.len();
         for delivery in &watch.deliveries {
-            let said = one_message(watch, delivery.progress, &delivery.events, &mut reached, log);
-            violations.extend(said.map(|what| Violation { check: "watch", what: format!("{}: {what}", watch.name) }));
+            let said = one_message(
+                watch,
+                delivery.progress,
+                &delivery.events,
+                &mut reached,
+                log,
+            );
+            violations.extend(said.map(|what| Violation {
+                check: "watch",
+                what: format!("{}: {what}", watch.name),
+            }));
             if violations.len() > before {
                 break;
             }
@@ -33,23 +42,32 @@ fn one_message(
     for events in events.chunk_by(|a, b| a.revision == b.revision) {
         let revision = events.first()?.revision;
         if revision < watch.start {
-            return Some(format!("an event of {revision}, but the watch starts at {}", watch.start));
+            return Some(format!(
+                "an event of {revision}, but the watch starts at {}",
+                watch.start
+            ));
         }
         if revision <= *reached {
-            return Some(format!("an event of {revision} after {reached} had been reached"));
+            return Some(format!(
+                "an event of {revision} after {reached} had been reached"
+            ));
         }
         if let Some(missed) = missed(watch, *reached, revision, log) {
             return Some(format!("nothing of {missed}, but an event of {revision}"));
         }
         let expected: Vec<Event> = expected(watch, revision, log).cloned().collect();
         if !same(&expected, events) {
-            return Some(format!("{events:?} in one message at {revision}, where the log has {expected:?}"));
+            return Some(format!(
+                "{events:?} in one message at {revision}, where the log has {expected:?}"
+            ));
         }
         *reached = revision;
     }
     if let Some(progress) = progress {
         if let Some(missed) = missed(watch, *reached, progress + 1, log) {
-            return Some(format!("nothing of {missed}, but a notice that {progress} was reached"));
+            return Some(format!(
+                "nothing of {missed}, but a notice that {progress} was reached"
+            ));
         }
         *reached = progress.max(*reached);
     }
@@ -61,8 +79,14 @@ fn missed(watch: &WatchRecord, after: Revision, before: Revision, log: &Log) -> 
     (after + 1..before).find(|revision| expected(watch, *revision, log).next().is_some())
 }
 
-fn expected<'a>(watch: &'a WatchRecord, revision: Revision, log: &'a Log) -> impl Iterator<Item = &'a Event> {
-    log.events(revision).iter().filter(|event| event.key.starts_with(watch.prefix.as_str()))
+fn expected<'a>(
+    watch: &'a WatchRecord,
+    revision: Revision,
+    log: &'a Log,
+) -> impl Iterator<Item = &'a Event> {
+    log.events(revision)
+        .iter()
+        .filter(|event| event.key.starts_with(watch.prefix.as_str()))
 }
 
 /// Checks the previous values in the events of watches. They may be missing up to a compaction.
@@ -71,7 +95,11 @@ fn check_before(history: &History, log: &Log, violations: &mut Vec<Violation>) {
         .watches
         .iter()
         .flat_map(|watch| {
-            watch.deliveries.iter().flat_map(|delivery| &delivery.events).map(move |event| (watch, event))
+            watch
+                .deliveries
+                .iter()
+                .flat_map(|delivery| &delivery.events)
+                .map(move |event| (watch, event))
         })
         .collect();
     said.sort_by_key(|(_, event)| event.revision);
@@ -82,8 +110,14 @@ fn check_before(history: &History, log: &Log, violations: &mut Vec<Violation>) {
             let there = state.get(&event.key);
             let forgotten = event.before.is_none() && revision <= history.compacted;
             if event.before.as_ref() != there && !forgotten {
-                let what = format!("{}: {event:?}, but before it there was {there:?}", watch.name);
-                violations.push(Violation { check: "watch", what });
+                let what = format!(
+                    "{}: {event:?}, but before it there was {there:?}",
+                    watch.name
+                );
+                violations.push(Violation {
+                    check: "watch",
+                    what,
+                });
             }
         }
         state.take(events);

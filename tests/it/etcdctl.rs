@@ -1,5 +1,6 @@
-//! Compares the command line of clients with the real etcdctl. Both run the same commands, each on its own etcd. Standard output must be equal to the
-//! byte, and so must the exit code and the last line on standard error. This file also tests the additional commands of `quorate`.
+//! Compares the command line of clients with the real etcdctl. Both run the same commands, each on
+//! its own etcd. Standard output must be equal to the byte, and so must the exit code and the last
+//! line on standard error. This file also tests the additional commands of `quorate`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -16,40 +17,73 @@ struct Step {
     input: String,
 }
 
-/// The commands, one on each line. Blanks separate arguments, and `''` is an empty one. After `<<<` comes the standard input, in which `\n` ends a
-/// line. `$LEASE` is the last granted lease.
+/// The commands, one on each line. Blanks separate arguments, and `''` is an empty one. After `<<<`
+/// comes the standard input, in which `\n` ends a line. `$LEASE` is the last granted lease.
 const SCRIPT: &str = include_str!("etcdctl.txt");
 
 fn steps() -> Vec<Step> {
-    let lines = SCRIPT.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let lines = SCRIPT
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
     let step = |line: &str| {
         let (arguments, input) = line.split_once(" <<< ").unwrap_or((line, ""));
-        let arguments = arguments.split(' ').map(|word| word.trim_matches('\'').to_owned()).collect();
-        Step { arguments, input: input.replace("\\n", "\n") }
+        let arguments = arguments
+            .split(' ')
+            .map(|word| word.trim_matches('\'').to_owned())
+            .collect();
+        Step {
+            arguments,
+            input: input.replace("\\n", "\n"),
+        }
     };
     lines.map(step).collect()
 }
 
-/// Runs a command. Returns its output and exit code, without values that differ between any two runs.
+/// Runs a command. Returns its output and exit code, without values that differ between any two
+/// runs.
 fn run(program: &Path, url: &str, step: &Step, lease: &mut String) -> String {
-    // A command that does not end is a difference too. The umask is 0, so that changes of it by a command are visible.
+    // A command that does not end is a difference too. The umask is 0, so that changes of it by a
+    // command are visible.
     let mut command = Command::new("sh");
-    command.args(["-c", "umask 0; exec timeout 20 \"$0\" \"$@\""]).arg(program);
-    let arguments = step.arguments.iter().map(|argument| argument.replace("$LEASE", lease));
-    command.args(arguments).env("ETCDCTL_API", "3").env("ETCDCTL_ENDPOINTS", url.trim_start_matches("http://"));
+    command
+        .args(["-c", "umask 0; exec timeout 20 \"$0\" \"$@\""])
+        .arg(program);
+    let arguments = step
+        .arguments
+        .iter()
+        .map(|argument| argument.replace("$LEASE", lease));
+    command
+        .args(arguments)
+        .env("ETCDCTL_API", "3")
+        .env("ETCDCTL_ENDPOINTS", url.trim_start_matches("http://"));
     // The login is part of the connection. The default timeout of two seconds is too short for it.
     command.env("ETCDCTL_DIAL_TIMEOUT", "15s");
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut process = command.spawn().expect("the program runs; etcdctl is installed by tests/clients/install.sh");
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut process = command
+        .spawn()
+        .expect("the program runs; etcdctl is installed by tests/clients/install.sh");
     // A command that does not read its input may end before all of it is written.
-    let _ = process.stdin.take().expect("stdin is piped").write_all(step.input.as_bytes());
+    let _ = process
+        .stdin
+        .take()
+        .expect("stdin is piped")
+        .write_all(step.input.as_bytes());
     let output = process.wait_with_output().expect("the program ends");
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-    if let Some(granted) = stdout.strip_prefix("lease ").and_then(|rest| rest.split_once(" granted with TTL(")) {
+    if let Some(granted) = stdout
+        .strip_prefix("lease ")
+        .and_then(|rest| rest.split_once(" granted with TTL("))
+    {
         granted.0.clone_into(lease);
     }
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    let error = stderr.lines().rfind(|line| line.starts_with("Error: ")).unwrap_or_default();
+    let error = stderr
+        .lines()
+        .rfind(|line| line.starts_with("Error: "))
+        .unwrap_or_default();
     // Ids of leases, addresses, times and sizes of stores differ.
     let said = format!("{stdout}{error}\n")
         .replace(lease.as_str(), "LEASE")
@@ -69,10 +103,25 @@ fn who_does_not_answer_is_named() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = silent.local_addr().expect("an address").to_string();
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    let output = command.args(["get", "k", "--command-timeout", "300ms", "--endpoints", &address]).output();
+    let output = command
+        .args([
+            "get",
+            "k",
+            "--command-timeout",
+            "300ms",
+            "--endpoints",
+            &address,
+        ])
+        .output();
     let said = String::from_utf8(output.expect("the binary runs").stderr).expect("text");
-    assert!(said.starts_with(&format!("{address}: no answer within 300ms")), "{said}");
-    assert!(said.ends_with("\nError: context deadline exceeded\n"), "{said}");
+    assert!(
+        said.starts_with(&format!("{address}: no answer within 300ms")),
+        "{said}"
+    );
+    assert!(
+        said.ends_with("\nError: context deadline exceeded\n"),
+        "{said}"
+    );
 }
 
 #[tokio::test]
@@ -80,33 +129,52 @@ fn who_does_not_answer_is_named() {
 async fn the_same_commands_say_the_same() {
     let (folder, data) = fresh();
     let own = ours(folder.path());
-    let servers = [Etcd::start(&data.with_extension("real")), Etcd::start(&data.with_extension("ours"))];
+    let servers = [
+        Etcd::start(&data.with_extension("real")),
+        Etcd::start(&data.with_extension("ours")),
+    ];
     for server in &servers {
         Target::connect(&server.url).await;
     }
-    let (mut real_lease, mut own_lease) = ("no lease".to_owned(), "no lease".to_owned());
+    let mut real_lease = "no lease".to_owned();
+    let mut own_lease = "no lease".to_owned();
     let mut differences = Vec::new();
     let steps = steps();
     for step in &steps {
-        let expected = without_ids(&run(Path::new("etcdctl"), &servers[0].url, step, &mut real_lease));
+        let expected = without_ids(&run(
+            Path::new("etcdctl"),
+            &servers[0].url,
+            step,
+            &mut real_lease,
+        ));
         let found = without_ids(&run(&own, &servers[1].url, step, &mut own_lease));
         if expected != found {
-            differences.push(format!("{}\n--- etcdctl\n{expected}\n--- ours\n{found}", step.arguments.join(" ")));
+            differences.push(format!(
+                "{}\n--- etcdctl\n{expected}\n--- ours\n{found}",
+                step.arguments.join(" ")
+            ));
         }
     }
     assert!(steps.len() > 100, "the script is there");
     let count = differences.len();
-    assert!(differences.is_empty(), "{count} of {} differ:\n\n{}", steps.len(), differences.join("\n\n"));
+    assert!(
+        differences.is_empty(),
+        "{count} of {} differ:\n\n{}",
+        steps.len(),
+        differences.join("\n\n")
+    );
 }
 
-/// Returns a text without values that differ: numbers of ten digits and more, in either base (ids of clusters, members and leases), ports, and the
-/// remaining seconds of a lease.
+/// Returns a text without values that differ: numbers of ten digits and more, in either base (ids
+/// of clusters, members and leases), ports, and the remaining seconds of a lease.
 fn without_ids(text: &str) -> String {
     let mut text = text.to_owned();
     for before in ["127.0.0.1:", r#""ttl":9"#, r#""TTL" : 9"#] {
         let mut parts = text.split(before);
         let first = parts.next().unwrap_or_default().to_owned();
-        text = parts.fold(first, |text, part| text + before + part.trim_start_matches(|c: char| c.is_ascii_digit()));
+        text = parts.fold(first, |text, part| {
+            text + before + part.trim_start_matches(|c: char| c.is_ascii_digit())
+        });
     }
     let is_part = |c: char| c.is_ascii_hexdigit();
     let mut out = String::new();
@@ -130,55 +198,164 @@ fn a_member_is_reached_under_both_names() {
     let mut lease = "no lease".to_owned();
     let mut say = |program: &Path, words: &[&str], input: &str| {
         let arguments = words.iter().map(|word| (*word).to_owned()).collect();
-        run(program, &server.url, &Step { arguments, input: input.to_owned() }, &mut lease)
+        run(
+            program,
+            &server.url,
+            &Step {
+                arguments,
+                input: input.to_owned(),
+            },
+            &mut lease,
+        )
     };
-    assert_eq!(say(&quorate, &["put", "k", "v"], ""), "OK\n\nexit code Some(0)");
-    assert_eq!(say(&etcdctl, &["--hex=false", "get", "k"], ""), "k\nv\n\nexit code Some(0)");
-    assert_eq!(say(&quorate, &["put", "from-stdin"], "a\nb"), "OK\n\nexit code Some(0)");
-    assert_eq!(say(&quorate, &["get", "--prefix", "", "--keys-only"], ""), "from-stdin\n\nk\n\n\nexit code Some(0)");
+    assert_eq!(
+        say(&quorate, &["put", "k", "v"], ""),
+        "OK\n\nexit code Some(0)"
+    );
+    assert_eq!(
+        say(&etcdctl, &["--hex=false", "get", "k"], ""),
+        "k\nv\n\nexit code Some(0)"
+    );
+    assert_eq!(
+        say(&quorate, &["put", "from-stdin"], "a\nb"),
+        "OK\n\nexit code Some(0)"
+    );
+    assert_eq!(
+        say(&quorate, &["get", "--prefix", "", "--keys-only"], ""),
+        "from-stdin\n\nk\n\n\nexit code Some(0)"
+    );
     let failed = say(&quorate, &["lock", "l", "sh", "-c", "umask; exit 7"], "");
-    assert_eq!(failed, "0000\nError: exit status 7\nexit code Some(7)", "with the user's mask of files");
-    let held = say(&quorate, &["lock", "l", "sh", "-c", "echo $ETCD_LOCK_KEY"], "");
+    assert_eq!(
+        failed, "0000\nError: exit status 7\nexit code Some(7)",
+        "with the user's mask of files"
+    );
+    let held = say(
+        &quorate,
+        &["lock", "l", "sh", "-c", "echo $ETCD_LOCK_KEY"],
+        "",
+    );
     assert!(held.starts_with("/default/locks/l/"), "{held}");
-    let held = say(&etcdctl, &["lock", "l", "sh", "-c", "echo $ETCD_LOCK_KEY token=$LOCK_TOKEN"], "");
-    assert!(held.starts_with("l/") && held.contains("token=\n"), "{held}");
+    let held = say(
+        &etcdctl,
+        &[
+            "lock",
+            "l",
+            "sh",
+            "-c",
+            "echo $ETCD_LOCK_KEY token=$LOCK_TOKEN",
+        ],
+        "",
+    );
+    assert!(
+        held.starts_with("l/") && held.contains("token=\n"),
+        "{held}"
+    );
     let file = folder.path().join("saved");
-    let saved = say(&quorate, &["snapshot", "save", file.to_str().expect("text")], "");
+    let saved = say(
+        &quorate,
+        &["snapshot", "save", file.to_str().expect("text")],
+        "",
+    );
     assert!(saved.starts_with("Snapshot saved at "), "{saved}");
     assert!(node_reads(&quorate, &file), "what was saved is whole");
-    let mode = std::fs::metadata(&file).expect("a file").permissions().mode();
-    assert_eq!(mode & 0o777, 0o600, "a snapshot has all data, and is its owner's alone whatever the mask");
+    let mode = std::fs::metadata(&file)
+        .expect("a file")
+        .permissions()
+        .mode();
+    assert_eq!(
+        mode & 0o777,
+        0o600,
+        "a snapshot has all data, and is its owner's alone whatever the mask"
+    );
     let told = "echo $ETCD_WATCH_VALUE; umask; exit 1";
-    let watched = say(&quorate, &["watch", "k", "--rev", "1", "--", "sh", "-c", told], "");
-    assert_eq!(watched, "PUT\nk\nv\n\"v\"\n0000\n\nexit code Some(1)", "with the user's mask of files");
+    let watched = say(
+        &quorate,
+        &["watch", "k", "--rev", "1", "--", "sh", "-c", told],
+        "",
+    );
+    assert_eq!(
+        watched, "PUT\nk\nv\n\"v\"\n0000\n\nexit code Some(1)",
+        "with the user's mask of files"
+    );
     for (words, said) in [
-        (&["validate", "3.5"][..], "Downgrade validate success, cluster version 3.6\n\nexit code Some(0)"),
-        (&["enable", "3.5"], "Downgrade enable success, cluster version 3.6\n\nexit code Some(0)"),
-        (&["cancel"], "Downgrade cancel success, cluster version 3.6\n\nexit code Some(0)"),
-        (&["validate", "2.0"], "Error: etcdserver: invalid downgrade target version\nexit code Some(1)"),
-        (&["enable"], "Error: TARGET_VERSION not provided\nexit code Some(128)"),
+        (
+            &["validate", "3.5"][..],
+            "Downgrade validate success, cluster version 3.6\n\nexit code Some(0)",
+        ),
+        (
+            &["enable", "3.5"],
+            "Downgrade enable success, cluster version 3.6\n\nexit code Some(0)",
+        ),
+        (
+            &["cancel"],
+            "Downgrade cancel success, cluster version 3.6\n\nexit code Some(0)",
+        ),
+        (
+            &["validate", "2.0"],
+            "Error: etcdserver: invalid downgrade target version\nexit code Some(1)",
+        ),
+        (
+            &["enable"],
+            "Error: TARGET_VERSION not provided\nexit code Some(128)",
+        ),
     ] {
         assert_eq!(say(&quorate, &[&["downgrade"], words].concat(), ""), said);
     }
     configurations_of_the_command_line(&mut |words, input| say(&quorate, words, input));
-    assert_eq!(say(&quorate, &["schedule", "pause", "nightly"], "").lines().last(), Some("exit code Some(7)"));
-    for words in [&["set", "nightly", "0 3 * * *"][..], &["resume", "nightly"], &["get", "nightly"], &["list"]] {
+    assert_eq!(
+        say(&quorate, &["schedule", "pause", "nightly"], "")
+            .lines()
+            .last(),
+        Some("exit code Some(7)")
+    );
+    for words in [
+        &["set", "nightly", "0 3 * * *"][..],
+        &["resume", "nightly"],
+        &["get", "nightly"],
+        &["list"],
+    ] {
         let said = say(&quorate, &[&["schedule"], words].concat(), "");
-        assert!(said.starts_with("nightly, 0 3 * * *, UTC, queue nightly, next 2"), "{words:?}: {said}");
-        assert!(said.ends_with("T03:00:00.000Z\n\nexit code Some(0)"), "{words:?}: {said}");
+        assert!(
+            said.starts_with("nightly, 0 3 * * *, UTC, queue nightly, next 2"),
+            "{words:?}: {said}"
+        );
+        assert!(
+            said.ends_with("T03:00:00.000Z\n\nexit code Some(0)"),
+            "{words:?}: {said}"
+        );
     }
     let paused = say(&quorate, &["schedule", "pause", "nightly"], "");
-    assert_eq!(paused, "nightly, 0 3 * * *, UTC, queue nightly, next paused\n\nexit code Some(0)");
-    assert_eq!(say(&quorate, &["schedule", "delete", "nightly"], ""), "\nexit code Some(0)");
+    assert_eq!(
+        paused,
+        "nightly, 0 3 * * *, UTC, queue nightly, next paused\n\nexit code Some(0)"
+    );
+    assert_eq!(
+        say(&quorate, &["schedule", "delete", "nightly"], ""),
+        "\nexit code Some(0)"
+    );
     queues_of_the_command_line(&mut |words, input| say(&quorate, words, input));
-    let outdated = say(&quorate, &["config", "publish", "shop/prod", "--draft-revision", "1"], "");
+    let outdated = say(
+        &quorate,
+        &["config", "publish", "shop/prod", "--draft-revision", "1"],
+        "",
+    );
     assert!(outdated.ends_with("exit code Some(8)"), "{outdated}");
-    let absent = say(&quorate, &["config", "get", "shop/prod", "--ns", "payments"], "");
+    let absent = say(
+        &quorate,
+        &["config", "get", "shop/prod", "--ns", "payments"],
+        "",
+    );
     assert!(absent.ends_with("exit code Some(7)"), "{absent}");
     let unknown = say(&etcdctl, &["config", "get", "shop/prod"], "");
-    assert!(unknown.starts_with("Error: unknown command \"config\" for \"etcdctl\""), "{unknown}");
+    assert!(
+        unknown.starts_with("Error: unknown command \"config\" for \"etcdctl\""),
+        "{unknown}"
+    );
     let unknown = say(&quorate, &["get", "--no-such"], "");
-    assert_eq!(unknown, "Error: unknown flag: --no-such\nexit code Some(128)");
+    assert_eq!(
+        unknown,
+        "Error: unknown flag: --no-such\nexit code Some(128)"
+    );
 }
 
 fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> String) {
@@ -190,15 +367,47 @@ fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> 
             "",
             "colour: none -> \"red\"\npool.size: none -> 50\n2 created, 0 replaced, 0 deleted",
         ),
-        (&["diff", "shop/prod"], "", "colour: none -> \"red\"\npool.size: none -> 50"),
-        (&["publish", "shop/prod"], "", "version 1\ncolour: none -> \"red\"\npool.size: none -> 50"),
-        (&["publish", "shop/prod"], "", "nothing has changed since version 1"),
-        (&["get", "shop/prod", "-o", "json"], "", "{\"colour\":\"red\",\"pool.size\":50}"),
-        (&["set", "shop/prod"], "{\"colour\":null}", "colour: \"red\" -> none\n0 created, 0 replaced, 1 deleted"),
-        (&["publish", "shop/prod", "-m", "plain"], "", "version 2\ncolour: \"red\" -> none"),
-        (&["rollback", "shop/prod", "1"], "", "version 3\ncolour: none -> \"red\""),
+        (
+            &["diff", "shop/prod"],
+            "",
+            "colour: none -> \"red\"\npool.size: none -> 50",
+        ),
+        (
+            &["publish", "shop/prod"],
+            "",
+            "version 1\ncolour: none -> \"red\"\npool.size: none -> 50",
+        ),
+        (
+            &["publish", "shop/prod"],
+            "",
+            "nothing has changed since version 1",
+        ),
+        (
+            &["get", "shop/prod", "-o", "json"],
+            "",
+            "{\"colour\":\"red\",\"pool.size\":50}",
+        ),
+        (
+            &["set", "shop/prod"],
+            "{\"colour\":null}",
+            "colour: \"red\" -> none\n0 created, 0 replaced, 1 deleted",
+        ),
+        (
+            &["publish", "shop/prod", "-m", "plain"],
+            "",
+            "version 2\ncolour: \"red\" -> none",
+        ),
+        (
+            &["rollback", "shop/prod", "1"],
+            "",
+            "version 3\ncolour: none -> \"red\"",
+        ),
         (&["get", "shop/prod", "colour"], "", "red"),
-        (&["set", "shop/prod", "colour=blue"], "", "colour: \"red\" -> \"blue\"\n0 created, 1 replaced, 0 deleted"),
+        (
+            &["set", "shop/prod", "colour=blue"],
+            "",
+            "colour: \"red\" -> \"blue\"\n0 created, 1 replaced, 0 deleted",
+        ),
         (
             &["publish", "shop/prod", "--steps", "50,100"],
             "",
@@ -206,32 +415,56 @@ fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> 
         ),
         (&["rollout", "shop/prod"], "", running),
         (&["get", "shop/prod", "colour"], "", "red"),
-        (&["rollback", "shop/prod", "1", "--abort-rollout"], "", "version 5"),
+        (
+            &["rollback", "shop/prod", "1", "--abort-rollout"],
+            "",
+            "version 5",
+        ),
     ] {
-        assert_eq!(quorate(&[&["config"], words].concat(), input), format!("{said}\n\nexit code Some(0)"));
+        assert_eq!(
+            quorate(&[&["config"], words].concat(), input),
+            format!("{said}\n\nexit code Some(0)")
+        );
     }
 }
 
 fn queues_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> String) {
     type Program<'a> = &'a mut dyn FnMut(&[&str], &str) -> String;
-    let take = |quorate: Program<'_>, more: &[&str]| quorate(&[&["queue", "take", "mail/out"], more].concat(), "");
+    let take = |quorate: Program<'_>, more: &[&str]| {
+        quorate(&[&["queue", "take", "mail/out"], more].concat(), "")
+    };
     let empty = take(quorate, &[]);
     assert!(empty.ends_with("exit code Some(124)"), "{empty}");
     let sent = quorate(&["queue", "send", "mail/out"], "to \u{00e4}nn");
     assert!(sent.ends_with("\n\nexit code Some(0)"), "{sent}");
     let listed = quorate(&["queue", "list"], "");
-    assert_eq!(listed, "mail/out, 1 messages, 0 on loan, 0 delayed\n\nexit code Some(0)");
-    let failed = take(quorate, &["sh", "-c", "echo attempt $QUEUE_ATTEMPT; cat; exit 3"]);
-    assert_eq!(failed, "attempt 1\nto \u{00e4}nnError: exit status 3\nexit code Some(3)", "and the message is back");
+    assert_eq!(
+        listed,
+        "mail/out, 1 messages, 0 on loan, 0 delayed\n\nexit code Some(0)"
+    );
+    let failed = take(
+        quorate,
+        &["sh", "-c", "echo attempt $QUEUE_ATTEMPT; cat; exit 3"],
+    );
+    assert_eq!(
+        failed, "attempt 1\nto \u{00e4}nnError: exit status 3\nexit code Some(3)",
+        "and the message is back"
+    );
     let taken = take(quorate, &[]);
     let (claim, rest) = taken.split_once('\n').expect("two lines");
     assert_eq!(rest, "to \u{00e4}nn\n\nexit code Some(0)");
-    assert_eq!(quorate(&["queue", "nack", "mail/out", claim], ""), "\nexit code Some(0)");
+    assert_eq!(
+        quorate(&["queue", "nack", "mail/out", claim], ""),
+        "\nexit code Some(0)"
+    );
     assert_eq!(take(quorate, &["cat"]), "to \u{00e4}nn\nexit code Some(0)");
     let gone = quorate(&["queue", "done", "mail/out", claim], "");
     assert!(gone.ends_with("exit code Some(7)"), "{gone}");
     let empty = take(quorate, &["cat"]);
-    assert!(empty.ends_with("exit code Some(124)"), "the message is removed: {empty}");
+    assert!(
+        empty.ends_with("exit code Some(124)"),
+        "the message is removed: {empty}"
+    );
 }
 
 #[tokio::test]
@@ -241,16 +474,30 @@ async fn a_lock_of_the_command_line_is_that_of_rest() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     // `cat` ends when its input ends.
     command
-        .args(["lock", "--client=billing-7", "nightly", "sh", "-c", "echo $LOCK_TOKEN; cat"])
+        .args([
+            "lock",
+            "--client=billing-7",
+            "nightly",
+            "sh",
+            "-c",
+            "echo $LOCK_TOKEN; cat",
+        ])
         .env("QUORATE", &server.url);
-    command.env("ETCDCTL_DIAL_TIMEOUT", "15s").stdin(Stdio::piped()).stdout(Stdio::piped());
+    command
+        .env("ETCDCTL_DIAL_TIMEOUT", "15s")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped());
     let mut holder = command.spawn().expect("the binary runs");
     let mut token = String::new();
-    BufReader::new(holder.stdout.take().expect("it is piped")).read_line(&mut token).expect("a line");
+    BufReader::new(holder.stdout.take().expect("it is piped"))
+        .read_line(&mut token)
+        .expect("a line");
 
     let claim = async || {
         let claims = "/v1/locks/nightly/claims";
-        request(&server.url, "POST", claims, "", r#"{"ttl":"10s"}"#).await.expect("an answer")
+        request(&server.url, "POST", claims, "", r#"{"ttl":"10s"}"#)
+            .await
+            .expect("an answer")
     };
     let refused = claim().await;
     assert_eq!(refused.status, 409, "{refused:?}");
@@ -260,20 +507,31 @@ async fn a_lock_of_the_command_line_is_that_of_rest() {
 
     let quorate = |words: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-        let output = command.args(words).env("ETCDCTL_ENDPOINTS", &server.url).output().expect("the binary runs");
+        let output = command
+            .args(words)
+            .env("ETCDCTL_ENDPOINTS", &server.url)
+            .output()
+            .expect("the binary runs");
         String::from_utf8(output.stdout).expect("text")
     };
     let listed = quorate(&["session", "list"]);
     let session = shown["session"].as_str().expect("an id");
     assert_eq!(listed, format!("{session}, 10s, billing-7\n"));
     let listed = quorate(&["--ns", "default", "list", "locks"]);
-    assert!(listed.starts_with("locks, nightly, ") && listed.contains(session), "{listed}");
+    assert!(
+        listed.starts_with("locks, nightly, ") && listed.contains(session),
+        "{listed}"
+    );
 
     drop(holder.stdin.take());
     assert!(holder.wait().expect("it ends").success());
     let granted = claim().await;
     assert_eq!(granted.status, 201, "{granted:?}");
-    quorate(&["session", "end", granted.body["session"].as_str().expect("an id")]);
+    quorate(&[
+        "session",
+        "end",
+        granted.body["session"].as_str().expect("an id"),
+    ]);
     assert_eq!(claim().await.status, 201, "what the session held is free");
 }
 
@@ -291,8 +549,10 @@ fn a_script_ends_when_its_lock_is_lost() {
         command
     };
     let lock = |script: &str| {
-        let mut holder =
-            quorate().args(["lock", "--ttl=5", "nightly", "sh", "-c", script]).spawn().expect("the binary runs");
+        let mut holder = quorate()
+            .args(["lock", "--ttl=5", "nightly", "sh", "-c", script])
+            .spawn()
+            .expect("the binary runs");
         let mut line = String::new();
         BufReader::new(holder.stdout.as_mut().expect("it is piped"))
             .read_line(&mut line)
@@ -300,12 +560,26 @@ fn a_script_ends_when_its_lock_is_lost() {
         holder
     };
     let mut holder = lock("echo begun; exec sleep 100");
-    assert!(quorate().args(["unlock", "nightly"]).status().expect("the binary runs").success());
-    assert_eq!(holder.wait().expect("it ends").code(), Some(125), "an operator has broken the lock");
+    assert!(
+        quorate()
+            .args(["unlock", "nightly"])
+            .status()
+            .expect("the binary runs")
+            .success()
+    );
+    assert_eq!(
+        holder.wait().expect("it ends").code(),
+        Some(125),
+        "an operator has broken the lock"
+    );
 
     let mut holder = lock("trap '' TERM; echo begun; while :; do sleep 0.1; done");
     server.signal("-STOP");
-    assert_eq!(holder.wait().expect("it ends").code(), Some(125), "no member answers, and the script ignores SIGTERM");
+    assert_eq!(
+        holder.wait().expect("it ends").code(),
+        Some(125),
+        "no member answers, and the script ignores SIGTERM"
+    );
     server.signal("-CONT");
 }
 
@@ -316,54 +590,99 @@ fn a_script_under_nohup_ignores_the_end_of_its_terminal() {
     let server = Server::start(&data, &[]);
     let mut command = Command::new("sh");
     let script = r#"trap '' HUP; exec "$0" lock nightly grep SigIgn: /proc/self/status"#;
-    command.args(["-c", script, env!("CARGO_BIN_EXE_quorate")]).env("QUORATE", &server.url);
+    command
+        .args(["-c", script, env!("CARGO_BIN_EXE_quorate")])
+        .env("QUORATE", &server.url);
     command.env("ETCDCTL_DIAL_TIMEOUT", "15s");
     let output = String::from_utf8(command.output().expect("sh runs").stdout).expect("text");
-    let ignored = output.split_whitespace().last().map(|mask| u64::from_str_radix(mask, 16).expect("a number"));
-    assert_eq!(ignored.expect("a mask") & 1, 1, "the lowest bit is that of SIGHUP: {output}");
+    let ignored = output
+        .split_whitespace()
+        .last()
+        .map(|mask| u64::from_str_radix(mask, 16).expect("a number"));
+    assert_eq!(
+        ignored.expect("a mask") & 1,
+        1,
+        "the lowest bit is that of SIGHUP: {output}"
+    );
 }
 
-/// Otherwise rollouts would wait for a client that is gone, and the next process would have to take another name.
+/// Otherwise rollouts would wait for a client that is gone, and the next process would have to take
+/// another name.
 #[tokio::test]
 async fn a_follower_that_is_stopped_leaves_the_list_of_clients() {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
-    request(&server.url, "POST", "/v1/configs/shop/prod/releases", "", r#"{"changes":{"a":1}}"#).await.expect("201");
+    request(
+        &server.url,
+        "POST",
+        "/v1/configs/shop/prod/releases",
+        "",
+        r#"{"changes":{"a":1}}"#,
+    )
+    .await
+    .expect("201");
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    command.args(["config", "follow", "shop/prod", "cat"]).env("QUORATE", &server.url).stdout(Stdio::piped());
+    command
+        .args(["config", "follow", "shop/prod", "cat"])
+        .env("QUORATE", &server.url)
+        .stdout(Stdio::piped());
     let mut follower = command.spawn().expect("the binary runs");
     let mut line = String::new();
-    BufReader::new(follower.stdout.take().expect("it is piped")).read_line(&mut line).expect("a line");
+    BufReader::new(follower.stdout.take().expect("it is piped"))
+        .read_line(&mut line)
+        .expect("a line");
     assert_eq!(line, "{\"a\":1}\n");
     let clients = async || {
-        let answer = request(&server.url, "GET", "/v1/configs/shop/prod/clients", "", "").await.expect("an answer");
+        let answer = request(&server.url, "GET", "/v1/configs/shop/prod/clients", "", "")
+            .await
+            .expect("an answer");
         answer.body["items"].as_array().expect("a list").len()
     };
     while clients().await == 0 {
         tokio::task::yield_now().await;
     }
-    let told = Command::new("kill").arg(follower.id().to_string()).status().expect("kill runs");
+    let told = Command::new("kill")
+        .arg(follower.id().to_string())
+        .status()
+        .expect("kill runs");
     assert!(told.success() && follower.wait().expect("it ends").success());
     assert_eq!(clients().await, 0);
 }
 
 fn node_reads(quorate: &Path, file: &Path) -> bool {
-    Command::new(quorate).args(["snapshot", "status"]).arg(file).output().expect("the binary runs").status.success()
+    Command::new(quorate)
+        .args(["snapshot", "status"])
+        .arg(file)
+        .output()
+        .expect("the binary runs")
+        .status
+        .success()
 }
 
 #[test]
 fn completion_and_manual_pages_have_all_commands() {
     let (folder, _) = fresh();
-    let quorate = |words: &[&str]| Command::new(env!("CARGO_BIN_EXE_quorate")).args(words).output().expect("it runs");
+    let quorate = |words: &[&str]| {
+        Command::new(env!("CARGO_BIN_EXE_quorate"))
+            .args(words)
+            .output()
+            .expect("it runs")
+    };
     for shell in ["bash", "zsh", "fish"] {
         let script = String::from_utf8_lossy(&quorate(&["completion", shell]).stdout).into_owned();
         assert!(
-            ["move-leader", "data-dir", "--prev-kv"].iter().all(|word| script.contains(word.trim_start_matches('-'))),
+            ["move-leader", "data-dir", "--prev-kv"]
+                .iter()
+                .all(|word| script.contains(word.trim_start_matches('-'))),
             "{shell}"
         );
     }
     let pages = folder.path().join("man");
-    assert!(quorate(&["man", pages.to_str().expect("text")]).status.success());
+    assert!(
+        quorate(&["man", pages.to_str().expect("text")])
+            .status
+            .success()
+    );
     for page in ["quorate.1", "quorate-get.1", "quorate-snapshot-save.1"] {
         assert!(pages.join(page).is_file(), "{page}");
     }

@@ -27,7 +27,13 @@ async fn they_do_what_they_say() {
     led.sort();
     assert_eq!(led, ["anna", "bert"]);
     assert_eq!(barrier::run(&server.url).await.expect("a barrier"), 3);
-    assert_eq!(config_push::run(&server.url).await.expect("a configuration"), [5, 6], "and never 0");
+    assert_eq!(
+        config_push::run(&server.url)
+            .await
+            .expect("a configuration"),
+        [5, 6],
+        "and never 0"
+    );
     let change = watch_sse::run(&server.url).await.expect("a change");
     assert!(change.contains("/example/sse"), "{change}");
 }

@@ -22,10 +22,15 @@ const SMALL_DISK_MEGABYTES: u32 = 120;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 fn put(key: &str) -> PutRequest {
-    PutRequest { key: key.to_owned().into(), value: vec![b'v'; 1000].into(), ..PutRequest::default() }
+    PutRequest {
+        key: key.to_owned().into(),
+        value: vec![b'v'; 1000].into(),
+        ..PutRequest::default()
+    }
 }
 
-/// Writes until the member refuses it because of space. If `is_refused`, writes until the member accepts it again.
+/// Writes until the member refuses it because of space. If `is_refused`, writes until the member
+/// accepts it again.
 async fn put_until(kv: &mut KvClient<Channel>, is_refused: bool) {
     let begun = Instant::now();
     loop {
@@ -35,12 +40,17 @@ async fn put_until(kv: &mut KvClient<Channel>, is_refused: bool) {
             Ok(_) => {}
             Err(status) => assert_eq!(status.code(), Code::ResourceExhausted, "{status}"),
         }
-        assert!(begun.elapsed() < PATIENCE, "writes are {}refused", if is_refused { "not " } else { "" });
+        assert!(
+            begun.elapsed() < PATIENCE,
+            "writes are {}refused",
+            if is_refused { "not " } else { "" }
+        );
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// K28: on a full disk, a member refuses only requests that need space, and only as long as the disk is full.
+/// K28: on a full disk, a member refuses only requests that need space, and only as long as the
+/// disk is full.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root to mount a small disk; `make test` runs it"]
 async fn k28_on_a_full_disk_a_member_reads_deletes_and_waits_for_room() {
@@ -50,34 +60,83 @@ async fn k28_on_a_full_disk_a_member_reads_deletes_and_waits_for_room() {
     let server = Server::start(&data, &["--snapshot-count=100"]);
     let mut kv = server.kv().await;
     for count in 0..1000 {
-        kv.put(put(&format!("k{count:03}"))).await.expect("there is room");
+        kv.put(put(&format!("k{count:03}")))
+            .await
+            .expect("there is room");
     }
     disk.fill();
     put_until(&mut kv, true).await;
     for count in 0..500 {
         let key = Bytes::from(format!("k{count:03}"));
-        let delete = DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() };
-        assert_eq!(kv.delete_range(delete).await.expect("a delete").into_inner().deleted, 1);
-        let read = kv.range(RangeRequest { key, ..RangeRequest::default() }).await.expect("a read").into_inner();
+        let delete = DeleteRangeRequest {
+            key: key.clone(),
+            ..DeleteRangeRequest::default()
+        };
+        assert_eq!(
+            kv.delete_range(delete)
+                .await
+                .expect("a delete")
+                .into_inner()
+                .deleted,
+            1
+        );
+        let read = kv
+            .range(RangeRequest {
+                key,
+                ..RangeRequest::default()
+            })
+            .await
+            .expect("a read")
+            .into_inner();
         assert_eq!(read.count, 0);
     }
-    let revision = kv.range(RangeRequest { key: "k".into(), ..RangeRequest::default() }).await.expect("a read");
+    let revision = kv
+        .range(RangeRequest {
+            key: "k".into(),
+            ..RangeRequest::default()
+        })
+        .await
+        .expect("a read");
     let revision = revision.into_inner().header.expect("a header").revision;
-    kv.compact(CompactionRequest { revision, physical: false }).await.expect("a compaction");
-    assert_eq!(kv.put(put("k")).await.expect_err("no room").code(), Code::ResourceExhausted);
+    kv.compact(CompactionRequest {
+        revision,
+        physical: false,
+    })
+    .await
+    .expect("a compaction");
+    assert_eq!(
+        kv.put(put("k")).await.expect_err("no room").code(),
+        Code::ResourceExhausted
+    );
 
     disk.empty();
     put_until(&mut kv, false).await;
     server.terminate().await;
     let server = Server::start(&data, &[]);
-    let all = RangeRequest { key: "k".into(), range_end: "l".into(), count_only: true, ..RangeRequest::default() };
-    assert_eq!(server.kv().await.range(all).await.expect("a read").into_inner().count, 500);
+    let all = RangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        count_only: true,
+        ..RangeRequest::default()
+    };
+    assert_eq!(
+        server
+            .kv()
+            .await
+            .range(all)
+            .await
+            .expect("a read")
+            .into_inner()
+            .count,
+        500
+    );
     server.terminate().await;
     drop(disk);
 }
 
-/// K28: a member ends with one clear log line if it cannot write its log. A member without space for its log at its first start does the same. When
-/// there is space again, the member has all acknowledged writes.
+/// K28: a member ends with one clear log line if it cannot write its log. A member without space
+/// for its log at its first start does the same. When there is space again, the member has all
+/// acknowledged writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root to mount a small disk; `make test` runs it"]
 async fn k28_a_full_log_ends_the_member_and_loses_nothing() {
@@ -87,16 +146,26 @@ async fn k28_a_full_log_ends_the_member_and_loses_nothing() {
     let mut kv = server.kv().await;
     let mut acknowledged: BTreeMap<String, Bytes> = BTreeMap::new();
     for count in 0..20 {
-        let (key, value) = (format!("k{count:03}"), Bytes::from(count.to_string() + &"-".repeat(256 * 1024)));
-        let put = PutRequest { key: key.clone().into(), value: value.clone(), ..PutRequest::default() };
+        let key = format!("k{count:03}");
+        let value = Bytes::from(count.to_string() + &"-".repeat(256 * 1024));
+        let put = PutRequest {
+            key: key.clone().into(),
+            value: value.clone(),
+            ..PutRequest::default()
+        };
         kv.put(put).await.expect("there is room");
         acknowledged.insert(key, value);
     }
     disk.fill();
     put_until(&mut kv, true).await;
     // The member never refuses deletions. These fill the log and store nothing.
-    let (key, range_end) = (vec![b'x'; 60_000].into(), vec![b'y'; 60_000].into());
-    let delete = DeleteRangeRequest { key, range_end, prev_kv: false };
+    let key = vec![b'x'; 60_000].into();
+    let range_end = vec![b'y'; 60_000].into();
+    let delete = DeleteRangeRequest {
+        key,
+        range_end,
+        prev_kv: false,
+    };
     for _ in 0..1000 {
         if kv.delete_range(delete.clone()).await.is_err() {
             break;
@@ -113,12 +182,28 @@ async fn k28_a_full_log_ends_the_member_and_loses_nothing() {
 
     disk.grow(4 * SMALL_DISK_MEGABYTES);
     let server = Server::start(&data, &[]);
-    let all = RangeRequest { key: "k".into(), range_end: "l".into(), ..RangeRequest::default() };
-    let read = server.kv().await.range(all).await.expect("a read").into_inner();
-    let stored: BTreeMap<String, Bytes> =
-        read.kvs.into_iter().map(|kv| (String::from_utf8(kv.key.into()).expect("text"), kv.value)).collect();
+    let all = RangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        ..RangeRequest::default()
+    };
+    let read = server
+        .kv()
+        .await
+        .range(all)
+        .await
+        .expect("a read")
+        .into_inner();
+    let stored: BTreeMap<String, Bytes> = read
+        .kvs
+        .into_iter()
+        .map(|kv| (String::from_utf8(kv.key.into()).expect("text"), kv.value))
+        .collect();
     for (key, value) in acknowledged {
-        assert!(stored.get(&key) == Some(&value), "{key} was acknowledged and is not there");
+        assert!(
+            stored.get(&key) == Some(&value),
+            "{key} was acknowledged and is not there"
+        );
     }
     server.terminate().await;
     drop(disk);
@@ -126,6 +211,12 @@ async fn k28_a_full_log_ends_the_member_and_loses_nothing() {
 
 /// Checks that exactly one line reports the full disk.
 fn assert_one_line(said: &str) {
-    let lines: Vec<&str> = said.lines().filter(|line| line.starts_with("quorate: ")).collect();
-    assert!(lines.len() == 1 && lines[0].contains("No space left on device"), "said {said}");
+    let lines: Vec<&str> = said
+        .lines()
+        .filter(|line| line.starts_with("quorate: "))
+        .collect();
+    assert!(
+        lines.len() == 1 && lines[0].contains("No space left on device"),
+        "said {said}"
+    );
 }

@@ -1,5 +1,6 @@
-//! Sends damaged requests to a running member, over REST, the JSON gateway and gRPC. The member must answer with an
-//! error of the client, or close the connection, and continue. Tests without a member are in `fuzz/tests/`.
+//! Sends damaged requests to a running member, over REST, the JSON gateway and gRPC. The member
+//! must answer with an error of the client, or close the connection, and continue. Tests without a
+//! member are in `fuzz/tests/`.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -9,7 +10,9 @@ use prost::Message;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{Compare, PutRequest, RangeRequest, RequestOp, SnapshotRequest, TxnRequest};
+use proto::etcdserverpb::{
+    Compare, PutRequest, RangeRequest, RequestOp, SnapshotRequest, TxnRequest,
+};
 use tokio::runtime::Runtime;
 
 use crate::server::{Server, fresh};
@@ -24,7 +27,11 @@ fn with_member(with: impl FnOnce(&Server, &Runtime)) {
     let server = Server::start(&data, &["--max-request-bytes", "65536"]);
     with(&server, &runtime);
     // If the client closes its side, the member may send no answer.
-    let health = converse(&server.url, b"GET /health HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n", Ending::Waits);
+    let health = converse(
+        &server.url,
+        b"GET /health HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n",
+        Ending::Waits,
+    );
     assert_eq!(status(&health), 200);
     assert!(!server.said().contains("panicked"), "{}", server.said());
     runtime.block_on(server.terminate());
@@ -45,8 +52,11 @@ fn exchange(url: &str, request: &[u8]) -> Vec<u8> {
 }
 
 fn converse(url: &str, request: &[u8], ending: Ending) -> Vec<u8> {
-    let mut connection = TcpStream::connect(url.trim_start_matches("http://")).expect("the member listens");
-    connection.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let mut connection =
+        TcpStream::connect(url.trim_start_matches("http://")).expect("the member listens");
+    connection
+        .set_read_timeout(Some(PATIENCE))
+        .expect("a timeout");
     let mut answer = Vec::new();
     // The member may close the connection before it has read the whole request.
     if connection.write_all(request).is_ok() {
@@ -54,7 +64,11 @@ fn converse(url: &str, request: &[u8], ending: Ending) -> Vec<u8> {
             let _ = connection.shutdown(std::net::Shutdown::Write);
         }
         if let Err(error) = connection.read_to_end(&mut answer) {
-            assert_ne!(error.kind(), std::io::ErrorKind::WouldBlock, "no answer within {PATIENCE:?}");
+            assert_ne!(
+                error.kind(),
+                std::io::ErrorKind::WouldBlock,
+                "no answer within {PATIENCE:?}"
+            );
         }
     }
     answer
@@ -62,16 +76,31 @@ fn converse(url: &str, request: &[u8], ending: Ending) -> Vec<u8> {
 
 /// Returns the status of an answer, or 0 if the connection closed without one.
 fn status(answer: &[u8]) -> u16 {
-    let line = answer.split(|byte| *byte == b'\r').next().unwrap_or_default();
-    std::str::from_utf8(line).ok().and_then(|line| line.split(' ').nth(1)?.parse().ok()).unwrap_or(0)
+    let line = answer
+        .split(|byte| *byte == b'\r')
+        .next()
+        .unwrap_or_default();
+    std::str::from_utf8(line)
+        .ok()
+        .and_then(|line| line.split(' ').nth(1)?.parse().ok())
+        .unwrap_or(0)
 }
 
-/// Returns an answer without values that differ each time. Fails if it is an internal error of the member.
+/// Returns an answer without values that differ each time. Fails if it is an internal error of the
+/// member.
 fn judge(answer: &[u8]) -> String {
     let status = status(answer);
-    assert!(status < 500 || status == 503, "{}", String::from_utf8_lossy(answer));
+    assert!(
+        status < 500 || status == 503,
+        "{}",
+        String::from_utf8_lossy(answer)
+    );
     let text = String::from_utf8_lossy(answer);
-    let detail = text.split("\"detail\":").nth(1).or_else(|| text.split("\"message\":").nth(1)).unwrap_or_default();
+    let detail = text
+        .split("\"detail\":")
+        .nth(1)
+        .or_else(|| text.split("\"message\":").nth(1))
+        .unwrap_or_default();
     format!(
         "{} {}",
         ["none", "1", "2", "3", "4", "5"][usize::from(status / 100).min(5)],
@@ -79,11 +108,15 @@ fn judge(answer: &[u8]) -> String {
     )
 }
 
-/// Sends a request over HTTP, and checks the answer. Repeats a request once after a timeout, because the disk may have
-/// been busy.
+/// Sends a request over HTTP, and checks the answer. Repeats a request once after a timeout,
+/// because the disk may have been busy.
 fn ask(url: &str, input: &[u8]) -> String {
     let answer = exchange(url, input);
-    judge(&if status(&answer) == 504 { exchange(url, input) } else { answer })
+    judge(&if status(&answer) == 504 {
+        exchange(url, input)
+    } else {
+        answer
+    })
 }
 
 fn http(method: &str, target: &str, body: &str) -> Vec<u8> {
@@ -116,13 +149,21 @@ fn requests_of_the_recipes_fuzzed() {
         b"GET /v1/watch?prefix=a&wait=0s HTTP/1.1\r\nhost: a\r\nlast-event-id: 1.2.3\r\nconnection: close\r\n\r\n"
             .to_vec(),
     ];
-    with_member(|server, _| fuzz::run("requests of the recipes", good, |input| ask(&server.url, input)));
+    with_member(|server, _| {
+        fuzz::run("requests of the recipes", good, |input| {
+            ask(&server.url, input)
+        })
+    });
 }
 
 #[test]
 fn requests_of_the_gateway_fuzzed() {
     let good = vec![
-        http("POST", "/v3/kv/put", r#"{"key":"YQ==","value":"Yg==","lease":"0","prev_kv":true}"#),
+        http(
+            "POST",
+            "/v3/kv/put",
+            r#"{"key":"YQ==","value":"Yg==","lease":"0","prev_kv":true}"#,
+        ),
         http(
             "POST",
             "/v3/kv/range",
@@ -135,17 +176,32 @@ fn requests_of_the_gateway_fuzzed() {
         ),
         http("POST", "/v3/lease/grant", r#"{"TTL":"10","ID":"0"}"#),
     ];
-    with_member(|server, _| fuzz::run("requests of the gateway", good, |input| ask(&server.url, input)));
+    with_member(|server, _| {
+        fuzz::run("requests of the gateway", good, |input| {
+            ask(&server.url, input)
+        })
+    });
 }
 
-/// Valid protobuf messages whose content may be invalid. The member converts, checks and answers them.
+/// Valid protobuf messages whose content may be invalid. The member converts, checks and answers
+/// them.
 #[test]
 fn requests_over_grpc_fuzzed() {
-    let range =
-        RangeRequest { key: b"a".to_vec().into(), range_end: b"b".to_vec().into(), limit: 3, ..Default::default() };
-    let put =
-        PutRequest { key: b"a".to_vec().into(), value: b"b".to_vec().into(), prev_kv: true, ..Default::default() };
-    let operation = |request| RequestOp { request: Some(request) };
+    let range = RangeRequest {
+        key: b"a".to_vec().into(),
+        range_end: b"b".to_vec().into(),
+        limit: 3,
+        ..Default::default()
+    };
+    let put = PutRequest {
+        key: b"a".to_vec().into(),
+        value: b"b".to_vec().into(),
+        prev_kv: true,
+        ..Default::default()
+    };
+    let operation = |request| RequestOp {
+        request: Some(request),
+    };
     let transaction = TxnRequest {
         compare: vec![Compare {
             result: CompareResult::Greater.into(),
@@ -154,21 +210,33 @@ fn requests_over_grpc_fuzzed() {
             target_union: Some(TargetUnion::ModRevision(1)),
             ..Default::default()
         }],
-        success: vec![operation(Request::RequestPut(put)), operation(Request::RequestTxn(TxnRequest::default()))],
+        success: vec![
+            operation(Request::RequestPut(put)),
+            operation(Request::RequestTxn(TxnRequest::default())),
+        ],
         failure: vec![operation(Request::RequestRange(range))],
     };
     with_member(|server, runtime| {
         let kv = runtime.block_on(server.kv());
-        fuzz::run("requests over gRPC", vec![transaction.encode_to_vec()], |input| {
-            let Ok(request) = TxnRequest::decode(input) else { return "not a message".to_owned() };
-            match runtime.block_on(kv.clone().txn(request)) {
-                Ok(answer) => format!("{:?}", answer.into_inner().succeeded),
-                Err(status) => {
-                    assert!(!matches!(status.code(), tonic::Code::Internal | tonic::Code::Unknown), "{status}");
-                    format!("{:?} {}", status.code(), status.message())
+        fuzz::run(
+            "requests over gRPC",
+            vec![transaction.encode_to_vec()],
+            |input| {
+                let Ok(request) = TxnRequest::decode(input) else {
+                    return "not a message".to_owned();
+                };
+                match runtime.block_on(kv.clone().txn(request)) {
+                    Ok(answer) => format!("{:?}", answer.into_inner().succeeded),
+                    Err(status) => {
+                        assert!(
+                            !matches!(status.code(), tonic::Code::Internal | tonic::Code::Unknown),
+                            "{status}"
+                        );
+                        format!("{:?} {}", status.code(), status.message())
+                    }
                 }
-            }
-        });
+            },
+        );
     });
 }
 
@@ -177,7 +245,11 @@ fn requests_over_grpc_fuzzed() {
 fn saved_snapshots_fuzzed() {
     with_member(|server, runtime| {
         let saved = runtime.block_on(async {
-            let put = PutRequest { key: b"a".to_vec().into(), value: vec![b'v'; 300].into(), ..Default::default() };
+            let put = PutRequest {
+                key: b"a".to_vec().into(),
+                value: vec![b'v'; 300].into(),
+                ..Default::default()
+            };
             server.kv().await.put(put).await.expect("a put");
             let mut parts = MaintenanceClient::new(server.channel().await)
                 .snapshot(SnapshotRequest {})
@@ -195,7 +267,10 @@ fn saved_snapshots_fuzzed() {
         fuzz::run("saved snapshots", vec![saved], |input| {
             std::fs::write(&file, input).expect("a file");
             node::inspect(&file).map_or_else(
-                |error| std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string),
+                |error| {
+                    std::error::Error::source(&error)
+                        .map_or_else(|| error.to_string(), ToString::to_string)
+                },
                 |status| format!("{status:?}"),
             )
         });

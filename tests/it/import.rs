@@ -1,9 +1,12 @@
-//! Import from a real etcd. The member has the same keys, with the same revisions, versions and leases.
+//! Import from a real etcd. The member has the same keys, with the same revisions, versions and
+//! leases.
 
 use std::path::Path;
 use std::process::{Command, Output};
 
-use etcd_client::pb::{CompactionRequest, KeyValue, LeaseTimeToLiveRequest, RangeRequest, WatchCreateRequest};
+use etcd_client::pb::{
+    CompactionRequest, KeyValue, LeaseTimeToLiveRequest, RangeRequest, WatchCreateRequest,
+};
 use etcd_client::request::{delete, get, get_prefix, put, then_delete, then_put, txn};
 use etcd_client::{Client, Config, Credentials};
 
@@ -12,39 +15,80 @@ use crate::server::{Server, fresh};
 
 fn import(file: &Path, data: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    command.args(["import", "etcd-snapshot"]).arg(file).arg("--data-dir").arg(data);
+    command
+        .args(["import", "etcd-snapshot"])
+        .arg(file)
+        .arg("--data-dir")
+        .arg(data);
     command.output().expect("the binary runs")
 }
 
 fn etcdctl(url: &str, words: &[&str]) {
     let mut command = Command::new("etcdctl");
-    let output = command.env("ETCDCTL_API", "3").args(["--endpoints", url]).args(words).output();
+    let output = command
+        .env("ETCDCTL_API", "3")
+        .args(["--endpoints", url])
+        .args(words)
+        .output();
     let output = output.expect("etcdctl is installed by tests/clients/install.sh");
     assert!(output.status.success(), "{output:?}");
 }
 
-/// Fills an etcd with writes, overwritten keys, deletions, transactions, leases, binary keys and a compaction.
+/// Fills an etcd with writes, overwritten keys, deletions, transactions, leases, binary keys and a
+/// compaction.
 async fn fill(client: &Client) -> i64 {
     let lease = client.lease_grant(3600, 0).await.expect("a lease").id;
     for round in 0..5 {
         for number in 0..200 {
-            let mut request = put(format!("keys/{number:03}"), format!("{round}/{}", "v".repeat(number)));
+            let mut request = put(
+                format!("keys/{number:03}"),
+                format!("{round}/{}", "v".repeat(number)),
+            );
             request.lease = if number % 10 == 0 { lease } else { 0 };
             client.put(request).await.expect("a write");
         }
     }
-    client.put(put(&b"zero\0\0\xff"[..], "binary")).await.expect("a write");
-    client.put(put("large", vec![b'x'; 700_000])).await.expect("a write");
+    client
+        .put(put(&b"zero\0\0\xff"[..], "binary"))
+        .await
+        .expect("a write");
+    client
+        .put(put("large", vec![b'x'; 700_000]))
+        .await
+        .expect("a write");
     client.delete(delete("keys/007")).await.expect("a deletion");
-    let revision = client.put(put("keys/007", "again")).await.expect("a write").header.expect("a header").revision;
-    client.compact(CompactionRequest { revision: revision - 2, physical: true }).await.expect("a compaction");
-    let ops = [then_put(put("a", "1")), then_delete(delete("keys/008")), then_put(put("b", "2"))];
+    let revision = client
+        .put(put("keys/007", "again"))
+        .await
+        .expect("a write")
+        .header
+        .expect("a header")
+        .revision;
+    client
+        .compact(CompactionRequest {
+            revision: revision - 2,
+            physical: true,
+        })
+        .await
+        .expect("a compaction");
+    let ops = [
+        then_put(put("a", "1")),
+        then_delete(delete("keys/008")),
+        then_put(put("b", "2")),
+    ];
     client.txn(txn([], ops, [])).await.expect("a transaction");
     lease
 }
 
 async fn keys_at(client: &Client, revision: i64) -> Vec<KeyValue> {
-    client.range(RangeRequest { revision, ..get_prefix("") }).await.expect("a read").kvs
+    client
+        .range(RangeRequest {
+            revision,
+            ..get_prefix("")
+        })
+        .await
+        .expect("a read")
+        .kvs
 }
 
 #[tokio::test]
@@ -56,7 +100,10 @@ async fn all_of_an_etcd_is_here_after_an_import() {
     let there = Client::new(Config::at([etcd.url.clone()])).expect("a client");
     let lease = fill(&there).await;
     let file = folder.path().join("snapshot.db");
-    etcdctl(&etcd.url, &["snapshot", "save", file.to_str().expect("text")]);
+    etcdctl(
+        &etcd.url,
+        &["snapshot", "save", file.to_str().expect("text")],
+    );
 
     let imported = import(&file, &data);
     let said = String::from_utf8_lossy(&imported.stdout).into_owned();
@@ -66,23 +113,48 @@ async fn all_of_an_etcd_is_here_after_an_import() {
     );
     let server = Server::start(&data, &[]);
     let here = Client::new(Config::at([server.url.clone()])).expect("a client");
-    let newest = there.range(get_prefix("")).await.expect("a read").header.expect("a header").revision;
+    let newest = there
+        .range(get_prefix(""))
+        .await
+        .expect("a read")
+        .header
+        .expect("a header")
+        .revision;
     for revision in [newest, newest - 1, newest - 2] {
-        assert_eq!(keys_at(&here, revision).await, keys_at(&there, revision).await, "at revision {revision}");
+        assert_eq!(
+            keys_at(&here, revision).await,
+            keys_at(&there, revision).await,
+            "at revision {revision}"
+        );
     }
-    let gone = here.range(RangeRequest { revision: newest - 4, ..get_prefix("") }).await.expect_err("it was compacted");
-    assert_eq!(gone.to_string(), "etcdserver: mvcc: required revision has been compacted");
+    let gone = here
+        .range(RangeRequest {
+            revision: newest - 4,
+            ..get_prefix("")
+        })
+        .await
+        .expect_err("it was compacted");
+    assert_eq!(
+        gone.to_string(),
+        "etcdserver: mvcc: required revision has been compacted"
+    );
 
-    let ask = LeaseTimeToLiveRequest { id: lease, keys: true };
-    let (mut ours, theirs) =
-        (here.lease_time_to_live(ask).await.expect("a lease"), there.lease_time_to_live(ask).await);
+    let ask = LeaseTimeToLiveRequest {
+        id: lease,
+        keys: true,
+    };
+    let mut ours = here.lease_time_to_live(ask).await.expect("a lease");
+    let theirs = there.lease_time_to_live(ask).await;
     let mut theirs = theirs.expect("a lease");
     ours.keys.sort();
     theirs.keys.sort();
-    assert_eq!((ours.granted_ttl, ours.keys), (theirs.granted_ttl, theirs.keys));
+    assert_eq!(
+        (ours.granted_ttl, ours.keys),
+        (theirs.granted_ttl, theirs.keys)
+    );
 
-    // Watches receive the same events after the compaction as on etcd. Then they receive new events, with the next
-    // revision.
+    // Watches receive the same events after the compaction as on etcd. Then they receive new
+    // events, with the next revision.
     let all = WatchCreateRequest {
         key: "a".into(),
         range_end: "\0".into(),
@@ -99,9 +171,21 @@ async fn all_of_an_etcd_is_here_after_an_import() {
         seen.push(events);
     }
     assert_eq!(seen[0], seen[1]);
-    let written = here.put(put("new", "1")).await.expect("a write").header.expect("a header").revision;
+    let written = here
+        .put(put("new", "1"))
+        .await
+        .expect("a write")
+        .header
+        .expect("a header")
+        .revision;
     assert_eq!(written, newest + 1);
-    let revoked = here.lease_revoke(lease).await.expect("an end").header.expect("a header").revision;
+    let revoked = here
+        .lease_revoke(lease)
+        .await
+        .expect("an end")
+        .header
+        .expect("a header")
+        .revision;
     assert_eq!(revoked, newest + 2);
     assert_eq!(keys_at(&here, 0).await.len(), 203 + 1 - 20);
 }
@@ -115,7 +199,10 @@ async fn a_file_that_is_no_whole_snapshot_is_refused() {
     let there = Client::new(Config::at([etcd.url.clone()])).expect("a client");
     there.put(put("k", "v")).await.expect("a write");
     let file = folder.path().join("snapshot.db");
-    etcdctl(&etcd.url, &["snapshot", "save", file.to_str().expect("text")]);
+    etcdctl(
+        &etcd.url,
+        &["snapshot", "save", file.to_str().expect("text")],
+    );
     let refusal = |file: &Path| {
         let output = import(file, &data);
         assert_eq!(output.status.code(), Some(1), "{output:?}");
@@ -153,24 +240,62 @@ async fn users_move_in_with_their_passwords_and_rights() {
         etcdctl(&etcd.url, &words.split(' ').collect::<Vec<_>>());
     }
     let file = folder.path().join("snapshot.db");
-    etcdctl(&etcd.url, &["--user", "root:secret", "snapshot", "save", file.to_str().expect("text")]);
+    etcdctl(
+        &etcd.url,
+        &[
+            "--user",
+            "root:secret",
+            "snapshot",
+            "save",
+            file.to_str().expect("text"),
+        ],
+    );
 
     let imported = import(&file, &data);
     let said = String::from_utf8_lossy(&imported.stdout).into_owned();
-    assert!(imported.status.success() && said.contains("with 3 users and 1 roles; auth is on"), "{imported:?}");
+    assert!(
+        imported.status.success() && said.contains("with 3 users and 1 roles; auth is on"),
+        "{imported:?}"
+    );
     let server = Server::start(&data, &[]);
     let client = |user: &str, password: &str| {
-        let user = Some(Credentials { name: user.to_owned(), password: password.to_owned() });
-        Client::new(Config { user, ..Config::at([server.url.clone()]) }).expect("a client")
+        let user = Some(Credentials {
+            name: user.to_owned(),
+            password: password.to_owned(),
+        });
+        Client::new(Config {
+            user,
+            ..Config::at([server.url.clone()])
+        })
+        .expect("a client")
     };
     let ann = client("ann", "of-ann");
     ann.put(put("a/2", "v")).await.expect("hers");
     ann.range(get("b")).await.expect("hers to read");
-    for refused in [ann.put(put("b", "v")).await.err(), ann.put(put("z", "v")).await.err()] {
-        assert_eq!(refused.expect("a refusal").to_string(), "etcdserver: permission denied");
+    for refused in [
+        ann.put(put("b", "v")).await.err(),
+        ann.put(put("z", "v")).await.err(),
+    ] {
+        assert_eq!(
+            refused.expect("a refusal").to_string(),
+            "etcdserver: permission denied"
+        );
     }
-    let stranger = client("ann", "another").range(get("a/1")).await.expect_err("a wrong password");
-    assert_eq!(stranger.to_string(), "etcdserver: authentication failed, invalid user ID or password");
+    let stranger = client("ann", "another")
+        .range(get("a/1"))
+        .await
+        .expect_err("a wrong password");
+    assert_eq!(
+        stranger.to_string(),
+        "etcdserver: authentication failed, invalid user ID or password"
+    );
     let root = client("root", "secret");
-    assert_eq!(root.range(get_prefix("")).await.expect("everything").kvs.len(), 3);
+    assert_eq!(
+        root.range(get_prefix(""))
+            .await
+            .expect("everything")
+            .kvs
+            .len(),
+        3
+    );
 }

@@ -13,17 +13,35 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 fn client(server: &Server, words: &[&str]) -> Child {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    command.args(words).env("ETCDCTL_ENDPOINTS", &server.url).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+        .args(words)
+        .env("ETCDCTL_ENDPOINTS", &server.url)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     command.spawn().expect("the binary starts")
 }
 
 /// Sends SIGTERM to a client. Returns its exit status and its standard error.
 fn end(mut client: Child) -> (Option<i32>, String) {
-    let told = Command::new("kill").args(["-TERM", &client.id().to_string()]).status().expect("kill runs");
+    let told = Command::new("kill")
+        .args(["-TERM", &client.id().to_string()])
+        .status()
+        .expect("kill runs");
     assert!(told.success());
     let mut said = String::new();
-    client.stderr.take().expect("stderr is piped").read_to_string(&mut said).expect("text");
-    (client.wait().expect("a process of our own can be awaited").code(), said)
+    client
+        .stderr
+        .take()
+        .expect("stderr is piped")
+        .read_to_string(&mut said)
+        .expect("text");
+    (
+        client
+            .wait()
+            .expect("a process of our own can be awaited")
+            .code(),
+        said,
+    )
 }
 
 /// Waits until there are `count` contenders for `name`.
@@ -36,19 +54,30 @@ async fn contenders(server: &Server, name: &str, count: i64) {
     };
     let mut kv = server.kv().await;
     let queued = async {
-        while kv.range(claims.clone()).await.expect("an answer").into_inner().count != count {
+        while kv
+            .range(claims.clone())
+            .await
+            .expect("an answer")
+            .into_inner()
+            .count
+            != count
+        {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, queued).await.expect("they queue up");
+    tokio::time::timeout(PATIENCE, queued)
+        .await
+        .expect("they queue up");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_interrupt_fails_a_wait_and_ends_a_claim() {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
-    let cases =
-        [("/default/locks/job", &["lock", "job"][..]), ("/default/elections/leader", &["elect", "leader", "me"])];
+    let cases = [
+        ("/default/locks/job", &["lock", "job"][..]),
+        ("/default/elections/leader", &["elect", "leader", "me"]),
+    ];
     for (name, words) in cases {
         let mut holder = client(&server, words);
         let mut shown = BufReader::new(holder.stdout.take().expect("stdout is piped")).lines();
@@ -56,7 +85,11 @@ async fn an_interrupt_fails_a_wait_and_ends_a_claim() {
         assert!(key.starts_with(&format!("{name}/")), "{key}");
         let waiting = client(&server, words);
         contenders(&server, name, 2).await;
-        assert_eq!(end(waiting), (Some(1), "Error: context canceled\n".to_owned()), "{name}");
+        assert_eq!(
+            end(waiting),
+            (Some(1), "Error: context canceled\n".to_owned()),
+            "{name}"
+        );
         assert_eq!(end(holder), (Some(0), String::new()), "{name}");
         contenders(&server, name, 0).await;
     }
@@ -72,9 +105,16 @@ async fn a_command_under_a_lock_gets_the_signal_and_keeps_the_lock_until_it_ends
     let mut shown = BufReader::new(holder.stdout.take().expect("stdout is piped")).lines();
     let mut line = || shown.next().expect("a line").expect("text");
     assert_eq!(line(), "ready");
-    let late = client(&server, &["lock", "--wait=0s", "job", "true"]).wait_with_output().expect("an end");
+    let late = client(&server, &["lock", "--wait=0s", "job", "true"])
+        .wait_with_output()
+        .expect("an end");
     assert_eq!(late.status.code(), Some(124), "{late:?}");
     assert_eq!(end(holder).0, Some(3));
     assert_eq!(line(), "stopped");
-    assert!(client(&server, &["lock", "--wait=0s", "job", "true"]).wait().expect("an end").success());
+    assert!(
+        client(&server, &["lock", "--wait=0s", "job", "true"])
+            .wait()
+            .expect("an end")
+            .success()
+    );
 }

@@ -1,8 +1,11 @@
-//! Kills a member with `kill -9` in a loop under load. No acknowledged write may be lost, and one history must explain all remaining data.
+//! Kills a member with `kill -9` in a loop under load. No acknowledged write may be lost, and one
+//! history must explain all remaining data.
 //!
-//! Each writer changes its own keys with puts, deletions and transactions. It records all attempts, and the revisions of acknowledged writes. After
-//! each kill, the member starts again with the same data. At the end, a watch reads the whole history. The revisions must have no gap. Every
-//! acknowledged write must be at its revision. Every event must belong to an attempted write. The result of all events must equal the stored keys.
+//! Each writer changes its own keys with puts, deletions and transactions. It records all attempts,
+//! and the revisions of acknowledged writes. After each kill, the member starts again with the same
+//! data. At the end, a watch reads the whole history. The revisions must have no gap. Every
+//! acknowledged write must be at its revision. Every event must belong to an attempted write. The
+//! result of all events must equal the stored keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,8 +15,8 @@ use bytes::Bytes;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{
-    CompactionRequest, DefragmentRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
-    WatchCreateRequest, WatchRequest, request_op, watch_request,
+    CompactionRequest, DefragmentRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
+    TxnRequest, WatchCreateRequest, WatchRequest, request_op, watch_request,
 };
 use proto::mvccpb::{Event, KeyValue, event::EventType};
 use tokio::sync::watch as latest;
@@ -30,7 +33,10 @@ const KEYS_PER_WRITER: usize = 4;
 
 /// Returns the number of cycles of each test. `QUORATE_KILL_CYCLES` sets it for longer campaigns.
 fn cycles() -> usize {
-    std::env::var("QUORATE_KILL_CYCLES").ok().and_then(|text| text.parse().ok()).unwrap_or(150)
+    std::env::var("QUORATE_KILL_CYCLES")
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(150)
 }
 
 /// The effect of one write on one key.
@@ -51,7 +57,10 @@ impl Notes {
     fn join(&mut self, other: Self) {
         for (revision, writes) in other.acknowledged {
             let before = self.acknowledged.insert(revision, writes);
-            assert!(before.is_none(), "two writes were acknowledged at revision {revision}");
+            assert!(
+                before.is_none(),
+                "two writes were acknowledged at revision {revision}"
+            );
         }
         self.attempted.extend(other.attempted);
     }
@@ -81,7 +90,13 @@ async fn kill_again_and_again(seed: u64, snapshot_count: &str) {
             let kv = server.kv().await;
             let seed = rng.below(u64::MAX >> 33);
             serial += 1;
-            writers.push(tokio::spawn(write_until_killed(kv, writer, serial, Rng(seed), done.clone())));
+            writers.push(tokio::spawn(write_until_killed(
+                kv,
+                writer,
+                serial,
+                Rng(seed),
+                done.clone(),
+            )));
         }
         let enough = 20 + usize::try_from(rng.below(200)).expect("a small number");
         let mut progress = done.subscribe();
@@ -89,7 +104,10 @@ async fn kill_again_and_again(seed: u64, snapshot_count: &str) {
         tokio::time::timeout(PATIENCE, reached)
             .await
             .unwrap_or_else(|_| {
-                panic!("cycle {cycle}: no {enough} writes in {PATIENCE:?}; the member said: {}", server.said())
+                panic!(
+                    "cycle {cycle}: no {enough} writes in {PATIENCE:?}; the member said: {}",
+                    server.said()
+                )
             })
             .expect("writers run");
         server.kill();
@@ -101,38 +119,64 @@ async fn kill_again_and_again(seed: u64, snapshot_count: &str) {
     let server = Server::start(&data, &[]);
     let events = history(&server).await;
     explain(&events, &notes);
-    assert_eq!(fold(&events), stored(&server).await, "the store is not what its history says");
+    assert_eq!(
+        fold(&events),
+        stored(&server).await,
+        "the store is not what its history says"
+    );
 }
 
-/// K09: a member applies no entry twice after a kill during a defragmentation. The version of a key shows the number of its writes.
+/// K09: a member applies no entry twice after a kill during a defragmentation. The version of a key
+/// shows the number of its writes.
 #[tokio::test]
 async fn k09_a_kill_within_a_defragmentation_repeats_no_write() {
     let (_folder, data) = fresh();
     let mut written = 0;
     for cycle in 0..12 {
         let server = Server::start(&data, &["--snapshot-count", "50"]);
-        let (mut kv, channel) = (server.kv().await, server.channel().await);
+        let mut kv = server.kv().await;
+        let channel = server.channel().await;
         let mut put = async || {
-            let put = PutRequest { key: "k".into(), value: vec![b'v'; 16 * 1024].into(), ..PutRequest::default() };
+            let put = PutRequest {
+                key: "k".into(),
+                value: vec![b'v'; 16 * 1024].into(),
+                ..PutRequest::default()
+            };
             written += 1;
-            kv.put(put).await.expect("a put").into_inner().header.expect("a header").revision
+            kv.put(put)
+                .await
+                .expect("a put")
+                .into_inner()
+                .header
+                .expect("a header")
+                .revision
         };
         let mut revision = 0;
         for _ in 0..40 {
             revision = put().await;
         }
         KvClient::new(channel.clone())
-            .compact(CompactionRequest { revision, physical: false })
+            .compact(CompactionRequest {
+                revision,
+                physical: false,
+            })
             .await
             .expect("a compaction");
-        MaintenanceClient::new(channel).defragment(DefragmentRequest {}).await.expect("it begins");
+        MaintenanceClient::new(channel)
+            .defragment(DefragmentRequest {})
+            .await
+            .expect("it begins");
         for _ in 0..cycle {
             put().await;
         }
         server.kill();
         let server = Server::start(&data, &[]);
         let stored = stored(&server).await;
-        assert_eq!(stored[&Bytes::from_static(b"k")].version, written, "cycle {cycle}");
+        assert_eq!(
+            stored[&Bytes::from_static(b"k")].version,
+            written,
+            "cycle {cycle}"
+        );
         server.kill();
     }
 }
@@ -155,7 +199,10 @@ async fn write_until_killed(
             _ => vec![put(n)],
         };
         notes.attempted.extend(writes.iter().cloned());
-        let request = TxnRequest { success: writes.iter().map(operation).collect(), ..TxnRequest::default() };
+        let request = TxnRequest {
+            success: writes.iter().map(operation).collect(),
+            ..TxnRequest::default()
+        };
         match kv.txn(request).await {
             Ok(response) => {
                 let response = response.into_inner();
@@ -167,7 +214,12 @@ async fn write_until_killed(
                 done.send_modify(|written| *written += 1);
             }
             Err(status) => {
-                let expected = [Code::Unavailable, Code::Unknown, Code::Cancelled, Code::Internal];
+                let expected = [
+                    Code::Unavailable,
+                    Code::Unknown,
+                    Code::Cancelled,
+                    Code::Internal,
+                ];
                 assert!(expected.contains(&status.code()), "{status}");
                 break;
             }
@@ -188,32 +240,68 @@ fn operation(write: &Write) -> RequestOp {
             ..DeleteRangeRequest::default()
         }),
     };
-    RequestOp { request: Some(request) }
+    RequestOp {
+        request: Some(request),
+    }
 }
 
-/// Returns the writes without deletions of missing keys. These make no event, and no revision if they are alone.
+/// Returns the writes without deletions of missing keys. These make no event, and no revision if
+/// they are alone.
 fn effective(writes: &[Write], responses: &[proto::etcdserverpb::ResponseOp]) -> Vec<Write> {
     use proto::etcdserverpb::response_op::Response;
     let did = |response: &&proto::etcdserverpb::ResponseOp| !matches!(&response.response, Some(Response::ResponseDeleteRange(deleted)) if deleted.deleted == 0);
-    writes.iter().zip(responses).filter(|(_, response)| did(response)).map(|(write, _)| write.clone()).collect()
+    writes
+        .iter()
+        .zip(responses)
+        .filter(|(_, response)| did(response))
+        .map(|(write, _)| write.clone())
+        .collect()
 }
 
 /// Returns all events from the first revision to the current one. They come from a watch.
 async fn history(server: &Server) -> Vec<Event> {
-    let current = server.kv().await.range(RangeRequest { key: "x".into(), ..RangeRequest::default() }).await;
-    let current = current.expect("a read").into_inner().header.expect("a header").revision;
+    let current = server
+        .kv()
+        .await
+        .range(RangeRequest {
+            key: "x".into(),
+            ..RangeRequest::default()
+        })
+        .await;
+    let current = current
+        .expect("a read")
+        .into_inner()
+        .header
+        .expect("a header")
+        .revision;
     let create = WatchCreateRequest {
         key: Bytes::from_static(b"\0"),
         range_end: Bytes::from_static(b"\0"),
         start_revision: 1,
         ..WatchCreateRequest::default()
     };
-    let request = WatchRequest { request_union: Some(watch_request::RequestUnion::CreateRequest(create)) };
-    let requests = tokio_stream::StreamExt::chain(tokio_stream::once(request), tokio_stream::pending());
-    let mut stream = server.watch().await.watch(requests).await.expect("a watch").into_inner();
+    let request = WatchRequest {
+        request_union: Some(watch_request::RequestUnion::CreateRequest(create)),
+    };
+    let requests =
+        tokio_stream::StreamExt::chain(tokio_stream::once(request), tokio_stream::pending());
+    let mut stream = server
+        .watch()
+        .await
+        .watch(requests)
+        .await
+        .expect("a watch")
+        .into_inner();
     let mut events: Vec<Event> = Vec::new();
-    while events.last().is_none_or(|event| revision_of(event) < current) {
-        let response = stream.message().await.expect("a watch that goes on").expect("a watch that goes on");
+    while events
+        .last()
+        .is_none_or(|event| revision_of(event) < current)
+    {
+        let response = stream
+            .message()
+            .await
+            .expect("a watch that goes on")
+            .expect("a watch that goes on");
         assert!(!response.canceled, "{response:?}");
         events.extend(response.events);
     }
@@ -233,14 +321,21 @@ fn explain(events: &[Event], notes: &Notes) {
             EventType::Put => Write::Put(kv.key, kv.value),
             EventType::Delete => Write::Delete(kv.key),
         };
-        assert!(notes.attempted.contains(&write), "{write:?} was never attempted");
+        assert!(
+            notes.attempted.contains(&write),
+            "{write:?} was never attempted"
+        );
         by_revision.entry(kv.mod_revision).or_default().push(write);
     }
     let revisions: Vec<i64> = by_revision.keys().copied().collect();
     let expected: Vec<i64> = (2..).take(revisions.len()).collect();
     assert_eq!(revisions, expected, "revisions have a gap");
     for (revision, writes) in &notes.acknowledged {
-        assert_eq!(by_revision.get(revision), Some(writes), "acknowledged at revision {revision}");
+        assert_eq!(
+            by_revision.get(revision),
+            Some(writes),
+            "acknowledged at revision {revision}"
+        );
     }
 }
 
@@ -256,7 +351,14 @@ fn fold(events: &[Event]) -> BTreeMap<Bytes, KeyValue> {
                     Some(before) => (before.create_revision, before.version + 1),
                     None => (kv.mod_revision, 1),
                 };
-                keys.insert(kv.key.clone(), KeyValue { create_revision, version, ..kv });
+                keys.insert(
+                    kv.key.clone(),
+                    KeyValue {
+                        create_revision,
+                        version,
+                        ..kv
+                    },
+                );
             }
         }
     }
@@ -269,6 +371,15 @@ async fn stored(server: &Server) -> BTreeMap<Bytes, KeyValue> {
         range_end: Bytes::from_static(b"\0"),
         ..RangeRequest::default()
     };
-    let read = server.kv().await.range(all).await.expect("a read").into_inner();
-    read.kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect()
+    let read = server
+        .kv()
+        .await
+        .range(all)
+        .await
+        .expect("a read")
+        .into_inner();
+    read.kvs
+        .into_iter()
+        .map(|kv| (kv.key.clone(), kv))
+        .collect()
 }

@@ -1,9 +1,14 @@
-//! Tests of the Rust client with real members: its calls, and its behaviour when a member is killed.
+//! Tests of the Rust client with real members: its calls, and its behaviour when a member is
+//! killed.
 
 use std::time::Duration;
 
-use etcd_client::pb::{CompactionRequest, LeaseTimeToLiveRequest, MemberListRequest, WatchCreateRequest};
-use etcd_client::request::{create_revision_is, delete, get, get_prefix, put, then_put, then_range, txn, watch_prefix};
+use etcd_client::pb::{
+    CompactionRequest, LeaseTimeToLiveRequest, MemberListRequest, WatchCreateRequest,
+};
+use etcd_client::request::{
+    create_revision_is, delete, get, get_prefix, put, then_put, then_range, txn, watch_prefix,
+};
 use etcd_client::{Client, Config, Error, Session};
 use tokio::time::timeout;
 
@@ -14,7 +19,11 @@ use crate::server::{Server, fresh};
 const PATIENCE: Duration = Duration::from_secs(30);
 
 fn client_of(server: &Server) -> Client {
-    Client::new(Config { request_timeout: PATIENCE, ..Config::at([server.url.clone()]) }).expect("a client")
+    Client::new(Config {
+        request_timeout: PATIENCE,
+        ..Config::at([server.url.clone()])
+    })
+    .expect("a client")
 }
 
 #[tokio::test]
@@ -22,29 +31,93 @@ async fn keys_transactions_leases_and_snapshots() {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
     let client = client_of(&server);
-    let written = client.put(put("a/1", "x")).await.expect("a write").header.expect("a header");
+    let written = client
+        .put(put("a/1", "x"))
+        .await
+        .expect("a write")
+        .header
+        .expect("a header");
     let found = client.range(get_prefix("a/")).await.expect("a read");
-    assert_eq!((found.count, found.kvs[0].mod_revision), (1, written.revision));
-    let once = txn([create_revision_is("a/2", 0)], [then_put(put("a/2", "y"))], [then_range(get("a/2"))]);
-    assert!(client.txn(once.clone()).await.expect("a transaction").succeeded);
+    assert_eq!(
+        (found.count, found.kvs[0].mod_revision),
+        (1, written.revision)
+    );
+    let once = txn(
+        [create_revision_is("a/2", 0)],
+        [then_put(put("a/2", "y"))],
+        [then_range(get("a/2"))],
+    );
+    assert!(
+        client
+            .txn(once.clone())
+            .await
+            .expect("a transaction")
+            .succeeded
+    );
     assert!(!client.txn(once).await.expect("a transaction").succeeded);
-    assert_eq!(client.delete(delete("a/1")).await.expect("a deletion").deleted, 1);
+    assert_eq!(
+        client
+            .delete(delete("a/1"))
+            .await
+            .expect("a deletion")
+            .deleted,
+        1
+    );
 
     let lease = client.lease_grant(9, 0).await.expect("a lease").id;
-    let mut alive = client.keep_alive(lease).await.expect("a lease that is kept alive");
+    let mut alive = client
+        .keep_alive(lease)
+        .await
+        .expect("a lease that is kept alive");
     for _ in 0..3 {
-        assert_eq!(timeout(PATIENCE, alive.next()).await.expect("in time").expect("a renewal").ttl, 9);
+        assert_eq!(
+            timeout(PATIENCE, alive.next())
+                .await
+                .expect("in time")
+                .expect("a renewal")
+                .ttl,
+            9
+        );
     }
     assert_eq!(client.leases().await.expect("a list").leases.len(), 1);
     client.lease_revoke(lease).await.expect("an end");
-    assert_eq!(timeout(PATIENCE, alive.lost()).await.expect("in time"), Error::LeaseExpired);
-    let gone = LeaseTimeToLiveRequest { id: lease, keys: true };
-    assert_eq!(client.lease_time_to_live(gone).await.expect("an answer").ttl, -1);
-    assert_eq!(client.keep_alive_once(lease).await, Err(Error::LeaseExpired));
+    assert_eq!(
+        timeout(PATIENCE, alive.lost()).await.expect("in time"),
+        Error::LeaseExpired
+    );
+    let gone = LeaseTimeToLiveRequest {
+        id: lease,
+        keys: true,
+    };
+    assert_eq!(
+        client
+            .lease_time_to_live(gone)
+            .await
+            .expect("an answer")
+            .ttl,
+        -1
+    );
+    assert_eq!(
+        client.keep_alive_once(lease).await,
+        Err(Error::LeaseExpired)
+    );
 
-    assert_eq!(client.member_list(MemberListRequest { linearizable: true }).await.expect("a list").members.len(), 1);
+    assert_eq!(
+        client
+            .member_list(MemberListRequest { linearizable: true })
+            .await
+            .expect("a list")
+            .members
+            .len(),
+        1
+    );
     let endpoint = client.endpoints()[0].clone();
-    let status = client.only(&endpoint).expect("a client").status().await.expect("a status");
+    let status = client
+        .only(&endpoint)
+        .expect("a client")
+        .status()
+        .await
+        .expect("a status");
     assert!(status.leader != 0 && status.version.starts_with("3."));
     let mut snapshot = client.snapshot().await.expect("a snapshot");
     let mut bytes = 0;
@@ -59,19 +132,47 @@ async fn a_namespace_hides_all_other_keys() {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
     let all = client_of(&server);
-    let mine = Client::new(Config { namespace: "mine/".into(), ..Config::at([server.url.clone()]) }).expect("a client");
+    let mine = Client::new(Config {
+        namespace: "mine/".into(),
+        ..Config::at([server.url.clone()])
+    })
+    .expect("a client");
     let mut changes = mine.watch(watch_prefix("")).await.expect("a watch");
     all.put(put("other", "0")).await.expect("a write");
     all.put(put("mine0", "0")).await.expect("a write");
     mine.put(put("k", "1")).await.expect("a write");
     assert_eq!(all.range(get("mine/k")).await.expect("a read").count, 1);
     let found = mine.range(get_prefix("")).await.expect("a read");
-    assert_eq!(found.kvs.iter().map(|kv| kv.key.clone()).collect::<Vec<_>>(), ["k"]);
-    let seen = timeout(PATIENCE, changes.next()).await.expect("in time").expect("a change");
-    let keys = seen.events.iter().map(|event| event.kv.as_ref().expect("a key").key.clone()).collect::<Vec<_>>();
+    assert_eq!(
+        found
+            .kvs
+            .iter()
+            .map(|kv| kv.key.clone())
+            .collect::<Vec<_>>(),
+        ["k"]
+    );
+    let seen = timeout(PATIENCE, changes.next())
+        .await
+        .expect("in time")
+        .expect("a change");
+    let keys = seen
+        .events
+        .iter()
+        .map(|event| event.kv.as_ref().expect("a key").key.clone())
+        .collect::<Vec<_>>();
     assert_eq!(keys, ["k"]);
-    assert_eq!(mine.delete(etcd_client::request::delete_prefix("")).await.expect("a deletion").deleted, 1);
-    assert_eq!(all.range(get_prefix("")).await.expect("a read").count, 2, "the others are as they were");
+    assert_eq!(
+        mine.delete(etcd_client::request::delete_prefix(""))
+            .await
+            .expect("a deletion")
+            .deleted,
+        1
+    );
+    assert_eq!(
+        all.range(get_prefix("")).await.expect("a read").count,
+        2,
+        "the others are as they were"
+    );
 }
 
 #[tokio::test]
@@ -82,13 +183,28 @@ async fn a_watch_of_what_was_compacted_says_so() {
     for value in ["1", "2", "3"] {
         client.put(put("k", value)).await.expect("a write");
     }
-    client.compact(CompactionRequest { revision: 4, physical: true }).await.expect("a compaction");
+    client
+        .compact(CompactionRequest {
+            revision: 4,
+            physical: true,
+        })
+        .await
+        .expect("a compaction");
     let mut request = watch_prefix("k");
     request.start_revision = 2;
     let mut watcher = client.watch(request).await.expect("a watch");
-    let compacted = Error::Compacted { compact_revision: 4 };
-    assert_eq!(timeout(PATIENCE, watcher.next()).await.expect("in time"), Err(compacted.clone()));
-    assert_eq!(watcher.next().await, Err(compacted), "the same from then on");
+    let compacted = Error::Compacted {
+        compact_revision: 4,
+    };
+    assert_eq!(
+        timeout(PATIENCE, watcher.next()).await.expect("in time"),
+        Err(compacted.clone())
+    );
+    assert_eq!(
+        watcher.next().await,
+        Err(compacted),
+        "the same from then on"
+    );
 }
 
 #[tokio::test]
@@ -96,13 +212,22 @@ async fn what_comes_in_fragments_is_one_response() {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
     let client = client_of(&server);
-    let request = WatchCreateRequest { fragment: true, prev_kv: true, ..watch_prefix("k") };
+    let request = WatchCreateRequest {
+        fragment: true,
+        prev_kv: true,
+        ..watch_prefix("k")
+    };
     let mut changes = client.watch(request).await.expect("a watch");
     // With previous values, the second event would be larger than a message can be.
     for value in ["a", "b"] {
-        let puts: Vec<_> = (0..14).map(|key| then_put(put(format!("k{key}"), value.repeat(100_000)))).collect();
+        let puts: Vec<_> = (0..14)
+            .map(|key| then_put(put(format!("k{key}"), value.repeat(100_000))))
+            .collect();
         client.txn(txn([], puts, [])).await.expect("a write");
-        let seen = timeout(PATIENCE, changes.next()).await.expect("in time").expect("a change");
+        let seen = timeout(PATIENCE, changes.next())
+            .await
+            .expect("in time")
+            .expect("a change");
         assert_eq!(seen.events.len(), 14, "{value}");
     }
 }
@@ -118,14 +243,26 @@ async fn claims_are_held_one_after_the_other() {
     held.wait().await.expect("nobody is before");
     let queued = second.claim(b"lock", "").await.expect("a claim");
     assert!(queued.revision() > held.revision());
-    assert!(timeout(Duration::from_millis(200), queued.wait()).await.is_err(), "one holds");
+    assert!(
+        timeout(Duration::from_millis(200), queued.wait())
+            .await
+            .is_err(),
+        "one holds"
+    );
     let waiting = tokio::spawn({
         let queued = queued.clone();
         async move { queued.wait().await }
     });
     held.leave().await.expect("an end");
-    timeout(PATIENCE, waiting).await.expect("in time").expect("no panic").expect("the next one holds");
-    client.delete(delete(queued.key().clone())).await.expect("a deletion");
+    timeout(PATIENCE, waiting)
+        .await
+        .expect("in time")
+        .expect("no panic")
+        .expect("the next one holds");
+    client
+        .delete(delete(queued.key().clone()))
+        .await
+        .expect("a deletion");
     assert_eq!(queued.wait().await, Err(Error::ClaimLost));
     second.end().await.expect("an end");
 }
@@ -134,7 +271,11 @@ async fn claims_are_held_one_after_the_other() {
 async fn a_member_that_is_killed_is_not_missed() {
     let mut cluster = Cluster::start(3, 0, &[]).await;
     let endpoints = cluster.client_urls();
-    let client = Client::new(Config { request_timeout: PATIENCE, ..Config::at(endpoints) }).expect("a client");
+    let client = Client::new(Config {
+        request_timeout: PATIENCE,
+        ..Config::at(endpoints)
+    })
+    .expect("a client");
     let mut changes = client.watch(watch_prefix("k")).await.expect("a watch");
     let mut session = Session::new(&client, 30).await.expect("a session");
     let mut written = Vec::new();
@@ -143,14 +284,22 @@ async fn a_member_that_is_killed_is_not_missed() {
         cluster.members[leader].kill();
         for number in 0..10 {
             let value = format!("{round}/{number}");
-            // After an unknown outcome, this reads the key, so that it does not write the value twice.
+            // After an unknown outcome, this reads the key, so that it does not write the value
+            // twice.
             loop {
                 match client.put(put("k", value.clone())).await {
                     Ok(_) => break,
                     Err(error) => assert!(error.may_have_happened(), "{error:?}"),
                 }
-                let found = client.range(get("k")).await.expect("a read goes to another member");
-                if found.kvs.first().is_some_and(|kv| kv.value == value.as_bytes()) {
+                let found = client
+                    .range(get("k"))
+                    .await
+                    .expect("a read goes to another member");
+                if found
+                    .kvs
+                    .first()
+                    .is_some_and(|kv| kv.value == value.as_bytes())
+                {
                     break;
                 }
             }
@@ -161,11 +310,19 @@ async fn a_member_that_is_killed_is_not_missed() {
     }
     let mut seen = Vec::new();
     while seen.len() < written.len() {
-        let response = timeout(PATIENCE, changes.next()).await.expect("in time").expect("the watch goes on");
+        let response = timeout(PATIENCE, changes.next())
+            .await
+            .expect("in time")
+            .expect("the watch goes on");
         let events = response.events.into_iter().filter_map(|event| event.kv);
         seen.extend(events.map(|kv| String::from_utf8_lossy(&kv.value).into_owned()));
     }
     assert_eq!(seen, written, "each once, in order, with nothing missing");
-    assert!(timeout(Duration::from_millis(100), session.lost()).await.is_err(), "the session lives on");
+    assert!(
+        timeout(Duration::from_millis(100), session.lost())
+            .await
+            .is_err(),
+        "the session lives on"
+    );
     session.end().await.expect("an end");
 }

@@ -1,4 +1,5 @@
-//! Tests with real processes and real clients. They start, kill, stop and restart the compiled program, and use it over the network.
+//! Tests with real processes and real clients. They start, kill, stop and restart the compiled
+//! program, and use it over the network.
 
 mod certificates;
 #[path = "../checker/mod.rs"]

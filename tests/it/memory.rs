@@ -7,11 +7,12 @@ use serde_json::{Map, json};
 use crate::cluster::http::request;
 use crate::server::{Server, fresh};
 
-/// Limit in KiB: twice the measured memory of an idle member. Unused statistics would add 32 MiB, and huge pages 23
-/// MiB.
+/// Limit in KiB: twice the measured memory of an idle member. Unused statistics would add 32 MiB,
+/// and huge pages 23 MiB.
 const IDLE_KIB_MAX: u64 = 24 * 1024;
 
-/// Time limit. The allocator returns the memory of the start after some seconds. On a busy machine that takes longer.
+/// Time limit. The allocator returns the memory of the start after some seconds. On a busy machine
+/// that takes longer.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 #[tokio::test]
@@ -30,13 +31,22 @@ async fn an_idle_member_holds_little_memory() {
     assert!(settled.await.is_ok(), "an idle member holds {held} KiB");
 }
 
-/// The library visits each order of the anchors, and keeps data for each. No counter of steps reaches that work.
+/// The library visits each order of the anchors, and keeps data for each. No counter of steps
+/// reaches that work.
 #[tokio::test]
 async fn a_schema_that_needs_endless_memory_does_not_end_the_member() {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
     let send = async |method, path: &str, body: String| {
-        request(&server.url, method, &format!("/v1/configs/shop/prod/{path}"), "", &body).await.unwrap()
+        request(
+            &server.url,
+            method,
+            &format!("/v1/configs/shop/prod/{path}"),
+            "",
+            &body,
+        )
+        .await
+        .unwrap()
     };
     let written = send("PUT", "draft/size", "7".to_owned()).await;
     assert!(written.status < 300, "{}", written.body);
@@ -44,32 +54,58 @@ async fn a_schema_that_needs_endless_memory_does_not_end_the_member() {
         assert_eq!(send("PUT", "schema", schema.to_string()).await.status, 204);
         send("POST", "releases", "{}".to_owned()).await
     };
-    let references: Map<_, _> = (0..14).map(|at| (at.to_string(), json!({"$ref": format!("#a{at}")}))).collect();
+    let references: Map<_, _> = (0..14)
+        .map(|at| (at.to_string(), json!({"$ref": format!("#a{at}")})))
+        .collect();
     let anchor = |inner, at| json!({"$anchor": format!("a{at}"), "dependentSchemas": {"z": inner}});
     let anchors = (0..14).fold(json!({"dependentSchemas": references}), anchor);
-    let endless = publish(json!({"unevaluatedProperties": false, "dependentSchemas": {"z": anchors}})).await;
+    let endless =
+        publish(json!({"unevaluatedProperties": false, "dependentSchemas": {"z": anchors}})).await;
     let detail = endless.body["detail"].to_string();
-    assert!(detail.contains("MiB of memory") || detail.contains("took too long"), "{detail}");
+    assert!(
+        detail.contains("MiB of memory") || detail.contains("took too long"),
+        "{detail}"
+    );
     assert!(server.own_memory_kib() < 10 * IDLE_KIB_MAX);
 
     let refused = publish(json!({"properties": {"size": {"const": 0}}})).await;
-    assert_eq!(refused.body["errors"][0]["pointer"], "/size", "{}", refused.body);
+    assert_eq!(
+        refused.body["errors"][0]["pointer"], "/size",
+        "{}",
+        refused.body
+    );
     assert_eq!(publish(json!({"required": ["size"]})).await.status, 201);
 }
 
-/// With its feature `raw_value`, `serde_json` parses the string below this key with a new limit of depth. Any dependency can turn the feature on,
-/// so this test uses the whole program.
+/// With its feature `raw_value`, `serde_json` parses the string below this key with a new limit of
+/// depth. Any dependency can turn the feature on, so this test uses the whole program.
 #[tokio::test]
 async fn json_inside_of_strings_does_not_overflow_the_stack() {
     let wrap = |inner: String, _| {
         let escaped = inner.replace('\\', r"\u005c").replace('"', r"\u0022");
-        format!(r#"{}{{"$serde_json::private::RawValue":"{escaped}"}}{}"#, "[".repeat(120), "]".repeat(120))
+        format!(
+            r#"{}{{"$serde_json::private::RawValue":"{escaped}"}}{}"#,
+            "[".repeat(120),
+            "]".repeat(120)
+        )
     };
-    let context = format!(r#"{{"context":{{"a":{}}}}}"#, (0..66).fold("0".to_owned(), wrap));
+    let context = format!(
+        r#"{{"context":{{"a":{}}}}}"#,
+        (0..66).fold("0".to_owned(), wrap)
+    );
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
-    let answer = request(&server.url, "POST", "/v1/configs/a/b/ofrep/v1/evaluate/flags", "", &context).await.unwrap();
+    let answer = request(
+        &server.url,
+        "POST",
+        "/v1/configs/a/b/ofrep/v1/evaluate/flags",
+        "",
+        &context,
+    )
+    .await
+    .unwrap();
     assert_eq!(answer.status, 200, "{}", answer.body);
-    let plain: serde_json::Value = serde_json::from_str(r#"{"$serde_json::private::RawValue":"1"}"#).unwrap();
+    let plain: serde_json::Value =
+        serde_json::from_str(r#"{"$serde_json::private::RawValue":"1"}"#).unwrap();
     assert!(plain.is_object());
 }

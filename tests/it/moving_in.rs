@@ -1,4 +1,5 @@
-//! Members that start with the settings of projects that run etcd (`tests/settings`). Only addresses, ports and paths differ.
+//! Members that start with the settings of projects that run etcd (`tests/settings`). Only
+//! addresses, ports and paths differ.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +18,9 @@ const TOKEN_KEY: &str = include_str!("../../src/issuers/src/tests/rsa.pem");
 
 /// Moves the settings to loopback, to free ports, and below `folder`.
 fn localised(text: &str, folder: &Path) -> String {
-    let mut text = text.replace("10.0.0.1", "127.0.0.1").replace("0.0.0.0", "127.0.0.1");
+    let mut text = text
+        .replace("10.0.0.1", "127.0.0.1")
+        .replace("0.0.0.0", "127.0.0.1");
     // The default peer port needs a free port too.
     if !text.contains("listen-peer-urls") && !text.contains("LISTEN_PEER_URLS") {
         text += "ETCD_LISTEN_PEER_URLS=http://localhost:2380\nETCD_INITIAL_ADVERTISE_PEER_URLS=http://localhost:2380\n";
@@ -27,16 +30,28 @@ fn localised(text: &str, folder: &Path) -> String {
         text = text.replace(&format!(":{port}"), &format!(":\0{}", free_port()));
     }
     for before in ["=", ": ", "\n"] {
-        text = text.replace(&format!("{before}/"), &format!("{before}{}/", folder.display()));
+        text = text.replace(
+            &format!("{before}/"),
+            &format!("{before}{}/", folder.display()),
+        );
     }
     text.replace('\0', "")
 }
 
 /// Creates each certificate and key that the settings name.
 fn write_files(text: &str, (certificate, key): &(String, String)) {
-    let public_key = KeyPair::from_pem(TOKEN_KEY).expect("an RSA key").public_key_pem();
-    for path in text.split(['=', ',', ' ', '\n']).filter(|word| word.starts_with('/')).map(Path::new) {
-        let name = path.file_name().and_then(|name| name.to_str()).expect("a name");
+    let public_key = KeyPair::from_pem(TOKEN_KEY)
+        .expect("an RSA key")
+        .public_key_pem();
+    for path in text
+        .split(['=', ',', ' ', '\n'])
+        .filter(|word| word.starts_with('/'))
+        .map(Path::new)
+    {
+        let name = path
+            .file_name()
+            .and_then(|name| name.to_str())
+            .expect("a name");
         let content = match path.extension().and_then(|extension| extension.to_str()) {
             Some("pub") => &public_key,
             Some(_) if name.starts_with("jwt") => TOKEN_KEY,
@@ -57,10 +72,14 @@ fn as_founder(text: &str) -> String {
             .collect::<Vec<_>>()
             .join(",")
     };
-    text.replace("=existing", "=new").lines().map(|line| without_others(line) + "\n").collect()
+    text.replace("=existing", "=new")
+        .lines()
+        .map(|line| without_others(line) + "\n")
+        .collect()
 }
 
-/// Starts a member. `text` is a configuration file if `is_yaml`, and otherwise has variables and arguments.
+/// Starts a member. `text` is a configuration file if `is_yaml`, and otherwise has variables and
+/// arguments.
 fn start(text: &str, is_yaml: bool, folder: &Path) -> Server {
     let mut member = Command::new(PROGRAM);
     member.current_dir(folder).stdin(Stdio::null());
@@ -68,44 +87,81 @@ fn start(text: &str, is_yaml: bool, folder: &Path) -> Server {
         fs::write(folder.join("etcd.yaml"), text).expect("written");
         member.arg("--config-file=etcd.yaml");
     } else {
-        let (variables, flags): (Vec<_>, Vec<_>) = text.lines().partition(|line| line.starts_with(char::is_uppercase));
-        member.args(flags).envs(variables.iter().filter_map(|line| line.split_once('=')));
+        let (variables, flags): (Vec<_>, Vec<_>) = text
+            .lines()
+            .partition(|line| line.starts_with(char::is_uppercase));
+        member
+            .args(flags)
+            .envs(variables.iter().filter_map(|line| line.split_once('=')));
     }
     Server::start_by(member, &folder.join("member"))
 }
 
 fn assert_takes_a_put(server: &Server, tls: &[String]) {
-    let tls = if server.url.starts_with("https://") { tls } else { &[] };
-    let put = Command::new(PROGRAM).args(["put", "k", "v", "--endpoints", &server.url]).args(tls).output();
+    let tls = if server.url.starts_with("https://") {
+        tls
+    } else {
+        &[]
+    };
+    let put = Command::new(PROGRAM)
+        .args(["put", "k", "v", "--endpoints", &server.url])
+        .args(tls)
+        .output();
     let put = put.expect("the binary runs");
-    assert_eq!(String::from_utf8_lossy(&put.stdout), "OK\n", "{put:?}\n{}", server.said());
+    assert_eq!(
+        String::from_utf8_lossy(&put.stdout),
+        "OK\n",
+        "{put:?}\n{}",
+        server.said()
+    );
 }
 
-/// Some settings are those of a running cluster. So the member first founds a cluster, and then starts with the complete settings.
+/// Some settings are those of a running cluster. So the member first founds a cluster, and then
+/// starts with the complete settings.
 #[tokio::test]
 async fn a_member_starts_with_the_settings_of_each_project() {
-    let files = fs::read_dir("tests/settings").expect("a folder").map(|entry| entry.expect("an entry").path());
-    let projects: Vec<_> = files.filter(|file| file.extension().is_some_and(|extension| extension == "txt")).collect();
+    let files = fs::read_dir("tests/settings")
+        .expect("a folder")
+        .map(|entry| entry.expect("an entry").path());
+    let projects: Vec<_> = files
+        .filter(|file| file.extension().is_some_and(|extension| extension == "txt"))
+        .collect();
     assert!(projects.len() >= 10, "{projects:?}");
     for project in projects {
         println!("{}", project.display());
-        let (folder, yaml) = (tempfile::tempdir().expect("a folder"), project.with_extension("yaml"));
-        let text = fs::read_to_string(if yaml.exists() { &yaml } else { &project }).expect("a file");
-        let (text, place) = (localised(&text, folder.path()), folder.path().display());
-        let tls = [("cacert", "client.crt"), ("cert", "client.crt"), ("key", "client.key")];
+        let folder = tempfile::tempdir().expect("a folder");
+        let yaml = project.with_extension("yaml");
+        let text =
+            fs::read_to_string(if yaml.exists() { &yaml } else { &project }).expect("a file");
+        let text = localised(&text, folder.path());
+        let place = folder.path().display();
+        let tls = [
+            ("cacert", "client.crt"),
+            ("cert", "client.crt"),
+            ("key", "client.key"),
+        ];
         let tls = tls.map(|(flag, name)| format!("--{flag}={place}/{name}"));
         write_files(&format!("{text}\n{}", tls.join("\n")), &self_signed("etcd"));
-        start(&as_founder(&text), yaml.exists(), folder.path()).terminate().await;
+        start(&as_founder(&text), yaml.exists(), folder.path())
+            .terminate()
+            .await;
         assert_takes_a_put(&start(&text, yaml.exists(), folder.path()), &tls);
     }
 }
 
 #[test]
 fn a_member_starts_if_every_variable_is_empty() {
-    let help = Command::new(PROGRAM).args(["server", "--help"]).output().expect("the binary runs").stdout;
+    let help = Command::new(PROGRAM)
+        .args(["server", "--help"])
+        .output()
+        .expect("the binary runs")
+        .stdout;
     let help = String::from_utf8_lossy(&help);
     let words = help.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-    let variables: Vec<_> = words.filter(|word| word.starts_with("ETCD_")).map(|name| (name, "")).collect();
+    let variables: Vec<_> = words
+        .filter(|word| word.starts_with("ETCD_"))
+        .map(|name| (name, ""))
+        .collect();
     assert!(variables.len() >= 50, "{variables:?}");
     let (_folder, data) = fresh();
     let mut member = command(&data, &[]);

@@ -10,7 +10,8 @@ use proto::etcdserverpb::{PutRequest, RangeRequest, SnapshotRequest};
 use crate::ports::free_port;
 use crate::server::{Server, fresh};
 
-/// First revision after the restore of a backup at revision 4. Clients have seen none of the following revisions.
+/// First revision after the restore of a backup at revision 4. Clients have seen none of the
+/// following revisions.
 const RESTORED: i64 = 1_000_000_004;
 
 /// Time limit for the members to have the same data. It is far longer than necessary.
@@ -18,7 +19,11 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn save(server: &Server, file: &Path) {
     let mut maintenance = MaintenanceClient::new(server.channel().await);
-    let mut parts = maintenance.snapshot(SnapshotRequest {}).await.expect("a stream").into_inner();
+    let mut parts = maintenance
+        .snapshot(SnapshotRequest {})
+        .await
+        .expect("a stream")
+        .into_inner();
     let mut content = Vec::new();
     while let Some(part) = parts.message().await.expect("a part") {
         content.extend_from_slice(&part.blob);
@@ -27,7 +32,11 @@ async fn save(server: &Server, file: &Path) {
 }
 
 fn snapshot(words: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_quorate")).arg("snapshot").args(words).output().expect("the binary runs")
+    Command::new(env!("CARGO_BIN_EXE_quorate"))
+        .arg("snapshot")
+        .args(words)
+        .output()
+        .expect("the binary runs")
 }
 
 fn refusal(words: &[&str]) -> String {
@@ -39,7 +48,10 @@ fn refusal(words: &[&str]) -> String {
 }
 
 async fn read(server: &Server, key: &str) -> (i64, Vec<String>) {
-    let request = RangeRequest { key: key.to_owned().into(), ..RangeRequest::default() };
+    let request = RangeRequest {
+        key: key.to_owned().into(),
+        ..RangeRequest::default()
+    };
     let mut kv = server.kv().await;
     let mut read = async || loop {
         // After their start, the members first elect a leader.
@@ -48,8 +60,14 @@ async fn read(server: &Server, key: &str) -> (i64, Vec<String>) {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     };
-    let read = tokio::time::timeout(PATIENCE, read()).await.expect("a read in time");
-    let values = read.kvs.iter().map(|kv| String::from_utf8_lossy(&kv.value).into_owned()).collect();
+    let read = tokio::time::timeout(PATIENCE, read())
+        .await
+        .expect("a read in time");
+    let values = read
+        .kvs
+        .iter()
+        .map(|kv| String::from_utf8_lossy(&kv.value).into_owned())
+        .collect();
     (read.header.expect("a header").revision, values)
 }
 
@@ -60,7 +78,11 @@ async fn three_members_are_restored_from_one_file() {
     let name = file.to_str().expect("a path that is text");
     let server = Server::start(&data, &[]);
     for value in ["1", "2", "3"] {
-        let put = PutRequest { key: "k".into(), value: value.into(), ..PutRequest::default() };
+        let put = PutRequest {
+            key: "k".into(),
+            value: value.into(),
+            ..PutRequest::default()
+        };
         server.kv().await.put(put).await.expect("a write");
     }
     save(&server, &file).await;
@@ -68,15 +90,24 @@ async fn three_members_are_restored_from_one_file() {
 
     let status = snapshot(&["status", name]);
     let said = String::from_utf8_lossy(&status.stdout).into_owned();
-    assert!(status.status.success() && said.contains("revision  4\n") && said.contains("keys      1\n"), "{said}");
+    assert!(
+        status.status.success() && said.contains("revision  4\n") && said.contains("keys      1\n"),
+        "{said}"
+    );
     // Scripts for etcd call it by this name.
     let etcdctl = folder.path().join("etcdctl");
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_quorate"), &etcdctl).expect("a link");
-    let status = Command::new(&etcdctl).args(["--endpoints=x", "snapshot", "status", name, "-w", "json"]).output();
+    let status = Command::new(&etcdctl)
+        .args(["--endpoints=x", "snapshot", "status", name, "-w", "json"])
+        .output();
     let said = String::from_utf8_lossy(&status.expect("the binary runs").stdout).into_owned();
     assert!(said.contains(r#""revision":4,"totalKey":1,"#), "{said}");
-    let table = String::from_utf8_lossy(&snapshot(&["status", name, "-w", "table"]).stdout).into_owned();
-    assert!(table.contains("| REVISION | TOTAL KEYS |") && table.contains("|        4 |          1 |"), "{table}");
+    let table =
+        String::from_utf8_lossy(&snapshot(&["status", name, "-w", "table"]).stdout).into_owned();
+    assert!(
+        table.contains("| REVISION | TOTAL KEYS |") && table.contains("|        4 |          1 |"),
+        "{table}"
+    );
     // A mounted volume has this folder.
     std::fs::create_dir_all(folder.path().join("a/lost+found")).expect("a folder");
 
@@ -86,16 +117,32 @@ async fn three_members_are_restored_from_one_file() {
     for (member, port) in [("a", a), ("b", b), ("c", c)] {
         let url = format!("http://127.0.0.1:{port}");
         let data = folder.path().join(member);
-        let identity = ["--name", member, "--initial-cluster", &list, "--initial-advertise-peer-urls", &url];
+        let identity = [
+            "--name",
+            member,
+            "--initial-cluster",
+            &list,
+            "--initial-advertise-peer-urls",
+            &url,
+        ];
         let mut identity = [&identity[..], &["--initial-cluster-token", "after"]].concat();
         let wal = folder.path().join("wal-of-c");
         if member == "c" {
             identity.extend(["--wal-dir", wal.to_str().expect("text")]);
         }
-        let place = ["restore", name, "--skip-hash-check", "--data-dir", data.to_str().expect("text")];
+        let place = [
+            "restore",
+            name,
+            "--skip-hash-check",
+            "--data-dir",
+            data.to_str().expect("text"),
+        ];
         let restored = snapshot(&[&place[..], &identity].concat());
         let said = String::from_utf8_lossy(&restored.stdout);
-        assert!(restored.status.success() && said.contains(&format!("at revision {RESTORED} ")), "{restored:?}");
+        assert!(
+            restored.status.success() && said.contains(&format!("at revision {RESTORED} ")),
+            "{restored:?}"
+        );
         assert_eq!(wal.exists(), member == "c");
         let flags: Vec<String> = identity
             .iter()
@@ -113,10 +160,22 @@ async fn three_members_are_restored_from_one_file() {
     for server in &servers {
         assert_eq!(read(server, "k").await, (RESTORED, vec!["3".to_owned()]));
     }
-    let put = PutRequest { key: "k".into(), value: "4".into(), ..PutRequest::default() };
-    servers[0].kv().await.put(put).await.expect("a write that three members agree on");
+    let put = PutRequest {
+        key: "k".into(),
+        value: "4".into(),
+        ..PutRequest::default()
+    };
+    servers[0]
+        .kv()
+        .await
+        .put(put)
+        .await
+        .expect("a write that three members agree on");
     for server in &servers {
-        assert_eq!(read(server, "k").await, (RESTORED + 1, vec!["4".to_owned()]));
+        assert_eq!(
+            read(server, "k").await,
+            (RESTORED + 1, vec!["4".to_owned()])
+        );
     }
     for server in servers {
         server.terminate().await;

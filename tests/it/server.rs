@@ -26,7 +26,8 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts a member with the data directory `data`, on a port that the kernel selects. Waits until the member reports to systemd that it is ready.
+    /// Starts a member with the data directory `data`, on a port that the kernel selects. Waits
+    /// until the member reports to systemd that it is ready.
     pub(crate) fn start(data: &Path, flags: &[&str]) -> Self {
         Self::start_by(command(data, flags), data)
     }
@@ -37,7 +38,9 @@ impl Server {
         let said = File::create(&log).expect("a file for what the member says");
         let _ = std::fs::remove_file(&notify);
         let ready = UnixDatagram::bind(&notify).expect("a socket in the place of systemd's");
-        ready.set_read_timeout(Some(Duration::from_millis(100))).expect("a timeout");
+        ready
+            .set_read_timeout(Some(Duration::from_millis(100)))
+            .expect("a timeout");
         let mut process = command
             .env("NOTIFY_SOCKET", &notify)
             .stdout(said.try_clone().expect("a second handle"))
@@ -52,14 +55,24 @@ impl Server {
                 Err(_) if Instant::now() < deadline && matches!(process.try_wait(), Ok(None)) => {}
                 Err(_) => {
                     let _ = process.kill();
-                    panic!("the member did not start: {}", std::fs::read_to_string(&log).unwrap_or_default());
+                    panic!(
+                        "the member did not start: {}",
+                        std::fs::read_to_string(&log).unwrap_or_default()
+                    );
                 }
             }
         };
         let message = String::from_utf8_lossy(&message[..length]);
-        let urls = message.strip_prefix("READY=1\nSTATUS=serves ").expect("what systemd waits for");
+        let urls = message
+            .strip_prefix("READY=1\nSTATUS=serves ")
+            .expect("what systemd waits for");
         let url = urls.trim().split(',').next().unwrap_or_default().to_owned();
-        Self { process, url, log, notifications: ready }
+        Self {
+            process,
+            url,
+            log,
+            notifications: ready,
+        }
     }
 
     /// Returns the process id.
@@ -69,13 +82,20 @@ impl Server {
 
     /// Kills the member.
     pub(crate) fn kill(mut self) {
-        self.process.kill().expect("a process of our own can be killed");
-        self.process.wait().expect("a process of our own can be awaited");
+        self.process
+            .kill()
+            .expect("a process of our own can be killed");
+        self.process
+            .wait()
+            .expect("a process of our own can be awaited");
     }
 
-    /// Stops the member in order. Returns the time that this took. A blocking thread waits, so that clients can close their connections meanwhile.
+    /// Stops the member in order. Returns the time that this took. A blocking thread waits, so that
+    /// clients can close their connections meanwhile.
     pub(crate) async fn terminate(self) -> Duration {
-        tokio::task::spawn_blocking(|| self.end()).await.expect("the member ends")
+        tokio::task::spawn_blocking(|| self.end())
+            .await
+            .expect("the member ends")
     }
 
     /// Makes the member read its settings again.
@@ -86,7 +106,13 @@ impl Server {
     /// Sends a signal, such as `-STOP`.
     pub(crate) fn signal(&self, name: &str) {
         let pid = self.process.id().to_string();
-        assert!(Command::new("kill").args([name, &pid]).status().expect("kill runs").success());
+        assert!(
+            Command::new("kill")
+                .args([name, &pid])
+                .status()
+                .expect("kill runs")
+                .success()
+        );
     }
 
     fn end(mut self) -> Duration {
@@ -94,9 +120,16 @@ impl Server {
         self.signal("-TERM");
         let status = wait(&mut self.process);
         assert!(status.success(), "the member ended with {status}");
-        let (took, mut message) = (asked.elapsed(), [0; 1024]);
-        let length = self.notifications.recv(&mut message).expect("a message for systemd");
-        assert_eq!(String::from_utf8_lossy(&message[..length]).trim(), "STOPPING=1");
+        let took = asked.elapsed();
+        let mut message = [0; 1024];
+        let length = self
+            .notifications
+            .recv(&mut message)
+            .expect("a message for systemd");
+        assert_eq!(
+            String::from_utf8_lossy(&message[..length]).trim(),
+            "STOPPING=1"
+        );
         took
     }
 
@@ -105,11 +138,19 @@ impl Server {
         wait(&mut self.process)
     }
 
-    /// Returns the memory of the process in KiB, without the pages of its program. Their size depends on the build.
+    /// Returns the memory of the process in KiB, without the pages of its program. Their size
+    /// depends on the build.
     pub(crate) fn own_memory_kib(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id())).expect("a running process");
-        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("the kernel says it");
-        line.split_whitespace().next().and_then(|number| number.parse().ok()).expect("a number")
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id()))
+            .expect("a running process");
+        let line = status
+            .lines()
+            .find_map(|line| line.strip_prefix("RssAnon:"))
+            .expect("the kernel says it");
+        line.split_whitespace()
+            .next()
+            .and_then(|number| number.parse().ok())
+            .expect("a number")
     }
 
     /// Returns the member's log.
@@ -160,14 +201,22 @@ pub(crate) fn refused(data: &Path, flags: &[&str]) -> (Option<i32>, String) {
     let mut process = command(data, flags).spawn().expect("the binary starts");
     let status = wait(&mut process);
     let mut said = String::new();
-    process.stderr.take().expect("stderr is piped").read_to_string(&mut said).expect("readable output");
+    process
+        .stderr
+        .take()
+        .expect("stderr is piped")
+        .read_to_string(&mut said)
+        .expect("readable output");
     (status.code(), said)
 }
 
 fn wait(process: &mut Child) -> std::process::ExitStatus {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        if let Some(status) = process.try_wait().expect("a process of our own can be awaited") {
+        if let Some(status) = process
+            .try_wait()
+            .expect("a process of our own can be awaited")
+        {
             return status;
         }
         if Instant::now() > deadline {

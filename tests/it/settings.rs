@@ -1,5 +1,5 @@
-//! Tests of the configuration file. The member uses its settings, reports its errors, and reads the log level again
-//! after SIGHUP.
+//! Tests of the configuration file. The member uses its settings, reports its errors, and reads the
+//! log level again after SIGHUP.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -13,21 +13,42 @@ const PATIENCE: Duration = Duration::from_secs(10);
 fn the_log_level_follows_the_file_at_a_hang_up() {
     let (folder, data) = fresh();
     let file = folder.path().join("quorate.yaml");
-    std::fs::write(&file, "name: from-file\nlog-level: error\nlog-format: json\n").expect("written");
+    std::fs::write(
+        &file,
+        "name: from-file\nlog-level: error\nlog-format: json\n",
+    )
+    .expect("written");
     let server = Server::start(&data, &["--config-file", file.to_str().expect("text")]);
-    assert!(!server.said().contains("ready to serve"), "the log must have errors only: {}", server.said());
+    assert!(
+        !server.said().contains("ready to serve"),
+        "the log must have errors only: {}",
+        server.said()
+    );
     std::fs::write(&file, "name: from-file\nlog-level: info\n").expect("written");
     server.hang_up();
     let begun = Instant::now();
     while !server.said().contains("settings reloaded") {
-        assert!(begun.elapsed() < PATIENCE, "the member did not read its settings again: {}", server.said());
+        assert!(
+            begun.elapsed() < PATIENCE,
+            "the member did not read its settings again: {}",
+            server.said()
+        );
         std::thread::sleep(Duration::from_millis(20));
     }
     let log = server.said();
-    let line = log.lines().find(|line| line.contains("settings reloaded")).expect("the line");
+    let line = log
+        .lines()
+        .find(|line| line.contains("settings reloaded"))
+        .expect("the line");
     let line: serde_json::Value = serde_json::from_str(line).expect("the format stays");
-    assert!(log.starts_with('{') && !log.contains("Try, from another terminal"), "a banner in a file: {log}");
-    assert!(line["level"] == "info" && line["ts"].is_string() && line["msg"].is_string(), "not etcd's keys: {line}");
+    assert!(
+        log.starts_with('{') && !log.contains("Try, from another terminal"),
+        "a banner in a file: {log}"
+    );
+    assert!(
+        line["level"] == "info" && line["ts"].is_string() && line["msg"].is_string(),
+        "not etcd's keys: {line}"
+    );
 }
 
 #[test]
@@ -36,8 +57,14 @@ fn what_is_no_setting_is_refused_and_what_has_no_effect_is_said() {
     let file = folder.path().join("quorate.yaml");
     for (text, reason) in [
         ("max-txn-ops: many", "max-txn-ops"),
-        ("discovery: https://example.com", "--discovery: Quorate has no discovery service"),
-        ("client-transport-security: {client-cert-auth: true}", "--client-cert-auth needs client URLs with https://"),
+        (
+            "discovery: https://example.com",
+            "--discovery: Quorate has no discovery service",
+        ),
+        (
+            "client-transport-security: {client-cert-auth: true}",
+            "--client-cert-auth needs client URLs with https://",
+        ),
         ("[]", "not a mapping"),
     ] {
         std::fs::write(&file, text).expect("written");
@@ -47,18 +74,49 @@ fn what_is_no_setting_is_refused_and_what_has_no_effect_is_said() {
     std::fs::write(&file, "name: a\nmax-wals: 5\nno-such-setting: 1\n").expect("written");
     let socket = format!("unix://{}", folder.path().join("socket").display());
     let urls = format!("http://127.0.0.1:0, {socket},");
-    let mut command =
-        command(&data, &["--config-file", file.to_str().expect("text"), "--name", "b", "--listen-client-urls", &urls]);
+    let mut command = command(
+        &data,
+        &[
+            "--config-file",
+            file.to_str().expect("text"),
+            "--name",
+            "b",
+            "--listen-client-urls",
+            &urls,
+        ],
+    );
     command.arg(format!("--listen-peer-urls={socket}-of-peers"));
     // Compose files and charts set variables without a value.
-    command.envs(["ETCD_CERT_FILE", "ETCD_MAX_TXN_OPS", "ETCD_CLIENT_CERT_AUTH", "ETCD_CORS"].map(|name| (name, "")));
+    command.envs(
+        [
+            "ETCD_CERT_FILE",
+            "ETCD_MAX_TXN_OPS",
+            "ETCD_CLIENT_CERT_AUTH",
+            "ETCD_CORS",
+        ]
+        .map(|name| (name, "")),
+    );
     let server = Server::start_by(command, &data);
-    for warning in ["name has no effect", "--max-wals has no effect", "no-such-setting has no effect"] {
-        assert!(server.said().contains(warning), "{warning}: {}", server.said());
+    for warning in [
+        "name has no effect",
+        "--max-wals has no effect",
+        "no-such-setting has no effect",
+    ] {
+        assert!(
+            server.said().contains(warning),
+            "{warning}: {}",
+            server.said()
+        );
     }
-    let put = Command::new(env!("CARGO_BIN_EXE_quorate")).args(["put", "k", "v", "--endpoints", &socket]).output();
+    let put = Command::new(env!("CARGO_BIN_EXE_quorate"))
+        .args(["put", "k", "v", "--endpoints", &socket])
+        .output();
     let put = put.expect("the binary runs");
-    assert_eq!(String::from_utf8_lossy(&put.stdout), "OK\n", "through the file system: {put:?}");
+    assert_eq!(
+        String::from_utf8_lossy(&put.stdout),
+        "OK\n",
+        "through the file system: {put:?}"
+    );
 }
 
 #[test]
@@ -70,10 +128,17 @@ fn the_audit_log_is_a_file_that_is_opened_anew_at_a_hang_up() {
     server.hang_up();
     let begun = Instant::now();
     while !path.exists() {
-        assert!(begun.elapsed() < PATIENCE, "no new file was made: {}", server.said());
+        assert!(
+            begun.elapsed() < PATIENCE,
+            "no new file was made: {}",
+            server.said()
+        );
         std::thread::sleep(Duration::from_millis(20));
     }
     drop(server);
     let (code, said) = refused(&data, &["--audit-log", "/no/such/folder/audit.log"]);
-    assert!(code != Some(0) && said.contains("--audit-log: cannot write /no/such/folder/audit.log"), "{said}");
+    assert!(
+        code != Some(0) && said.contains("--audit-log: cannot write /no/such/folder/audit.log"),
+        "{said}"
+    );
 }

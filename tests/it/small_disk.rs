@@ -14,8 +14,13 @@ impl SmallDisk {
     /// Mounts a disk of this size at a new path.
     pub(crate) fn mount(path: &Path, megabytes: u32) -> Self {
         std::fs::create_dir_all(path).expect("a folder to mount on");
-        let disk = Self { path: path.to_owned() };
-        disk.run("mount", &["-t", "tmpfs", "-o", &format!("size={megabytes}m"), "tmpfs"]);
+        let disk = Self {
+            path: path.to_owned(),
+        };
+        disk.run(
+            "mount",
+            &["-t", "tmpfs", "-o", &format!("size={megabytes}m"), "tmpfs"],
+        );
         disk
     }
 
@@ -44,15 +49,26 @@ impl SmallDisk {
     }
 
     fn run(&self, command: &str, arguments: &[&str]) {
-        let done = Command::new(command).args(arguments).arg(&self.path).output().expect("the command runs");
+        let done = Command::new(command)
+            .args(arguments)
+            .arg(&self.path)
+            .output()
+            .expect("the command runs");
         let said = String::from_utf8_lossy(&done.stderr).into_owned();
-        assert!(done.status.success(), "{command} on {}, which needs root: {said}", self.path.display());
+        assert!(
+            done.status.success(),
+            "{command} on {}, which needs root: {said}",
+            self.path.display()
+        );
     }
 }
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
         // Lazily, because a member may survive a failed test and still have files open.
-        let _ = Command::new("umount").arg("--lazy").arg(&self.path).output();
+        let _ = Command::new("umount")
+            .arg("--lazy")
+            .arg(&self.path)
+            .output();
     }
 }

@@ -13,26 +13,46 @@ use crate::server::{Server, command, fresh, refused};
 fn assert_refused(data: &std::path::Path, flags: &[&str], reason: &str) {
     let (code, said) = refused(data, flags);
     assert_eq!(code, Some(1), "{flags:?}: {said}");
-    let lines: Vec<&str> = said.lines().filter(|line| line.starts_with("quorate: ")).collect();
-    assert!(lines.len() == 1 && lines[0].contains(reason), "{flags:?} said {said:?}, not {reason:?}");
+    let lines: Vec<&str> = said
+        .lines()
+        .filter(|line| line.starts_with("quorate: "))
+        .collect();
+    assert!(
+        lines.len() == 1 && lines[0].contains(reason),
+        "{flags:?} said {said:?}, not {reason:?}"
+    );
 }
 
 #[tokio::test]
 async fn sigterm_ends_cleanly_and_keeps_everything() {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
-    let put = PutRequest { key: "k".into(), value: "v".into(), ..PutRequest::default() };
+    let put = PutRequest {
+        key: "k".into(),
+        value: "v".into(),
+        ..PutRequest::default()
+    };
     server.kv().await.put(put).await.expect("a write");
     let took = server.terminate().await;
     assert!(took < Duration::from_secs(5), "stopping took {took:?}");
     let server = Server::start(&data, &[]);
-    let read = RangeRequest { key: "k".into(), ..RangeRequest::default() };
-    let read = server.kv().await.range(read).await.expect("a read").into_inner();
+    let read = RangeRequest {
+        key: "k".into(),
+        ..RangeRequest::default()
+    };
+    let read = server
+        .kv()
+        .await
+        .range(read)
+        .await
+        .expect("a read")
+        .into_inner();
     assert_eq!(read.kvs[0].value, "v");
     assert_eq!(read.header.expect("a header").revision, 2);
 }
 
-/// Existing directories are often readable by all users: `mkdir`, Docker and Kubernetes create them so.
+/// Existing directories are often readable by all users: `mkdir`, Docker and Kubernetes create them
+/// so.
 #[test]
 fn nobody_else_can_read_what_a_member_writes() {
     fn modes(path: &Path, found: &mut Vec<(PathBuf, u32)>) {
@@ -51,7 +71,10 @@ fn nobody_else_can_read_what_a_member_writes() {
     let _server = Server::start(&data, &[]);
     let mut found = Vec::new();
     modes(&data, &mut found);
-    assert!(found.len() > 2 && found.iter().all(|(_, for_others)| *for_others == 0), "{found:?}");
+    assert!(
+        found.len() > 2 && found.iter().all(|(_, for_others)| *for_others == 0),
+        "{found:?}"
+    );
 }
 
 #[test]
@@ -59,26 +82,54 @@ fn a_member_may_open_as_many_files_as_the_system_lets_it() {
     let (_folder, data) = fresh();
     let member = command(&data, &[]);
     let mut limited = Command::new("sh");
-    limited.args(["-c", "ulimit -S -n 512 && exec \"$0\" \"$@\""]).arg(member.get_program()).args(member.get_args());
+    limited
+        .args(["-c", "ulimit -S -n 512 && exec \"$0\" \"$@\""])
+        .arg(member.get_program())
+        .args(member.get_args());
     limited.stdin(Stdio::null()).stdout(Stdio::piped());
     let server = Server::start_by(limited, &data);
-    let limits = std::fs::read_to_string(format!("/proc/{}/limits", server.id())).expect("Linux tells");
-    let line = limits.lines().find(|line| line.starts_with("Max open files")).expect("a line for open files");
+    let limits =
+        std::fs::read_to_string(format!("/proc/{}/limits", server.id())).expect("Linux tells");
+    let line = limits
+        .lines()
+        .find(|line| line.starts_with("Max open files"))
+        .expect("a line for open files");
     let words: Vec<&str> = line.split_whitespace().collect();
     assert_eq!(words[3], words[4], "{line}");
 }
 
-/// A test must listen on loopback. The member does not recognise this form of the address, and treats it as a public one.
+/// A test must listen on loopback. The member does not recognise this form of the address, and
+/// treats it as a public one.
 #[tokio::test]
 async fn a_start_with_authentication_warns_about_an_open_peer_port() {
     let (_folder, data) = fresh();
-    let start = |host: &str| Server::start(&data, &["--bcrypt-cost=4", &format!("--listen-peer-urls=http://{host}:0")]);
-    let warns = |server: &Server| server.said().contains("every process that reaches the peer port");
+    let start = |host: &str| {
+        Server::start(
+            &data,
+            &[
+                "--bcrypt-cost=4",
+                &format!("--listen-peer-urls=http://{host}:0"),
+            ],
+        )
+    };
+    let warns = |server: &Server| {
+        server
+            .said()
+            .contains("every process that reaches the peer port")
+    };
     let server = start("[127.0.0.1]");
     assert!(!warns(&server), "authentication is off");
-    for words in ["user add root:secret", "user grant-role root root", "auth enable"] {
+    for words in [
+        "user add root:secret",
+        "user grant-role root root",
+        "auth enable",
+    ] {
         let mut client = Command::new(env!("CARGO_BIN_EXE_quorate"));
-        let ran = client.args(words.split(' ')).args(["--endpoints", &server.url]).output().expect("the binary runs");
+        let ran = client
+            .args(words.split(' '))
+            .args(["--endpoints", &server.url])
+            .output()
+            .expect("the binary runs");
         assert!(ran.status.success(), "{ran:?}");
     }
     server.terminate().await;
@@ -91,31 +142,68 @@ fn a_port_in_use_is_said() {
     let (_folder, data) = fresh();
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let listening = format!("http://{}", taken.local_addr().expect("an address"));
-    assert_refused(&data, &["--listen-client-urls", &listening], "--listen-client-urls: cannot listen on 127.0.0.1:");
-    assert!(!data.exists(), "a member must change nothing before it has its port");
+    assert_refused(
+        &data,
+        &["--listen-client-urls", &listening],
+        "--listen-client-urls: cannot listen on 127.0.0.1:",
+    );
+    assert!(
+        !data.exists(),
+        "a member must change nothing before it has its port"
+    );
 }
 
 #[test]
 fn a_data_directory_is_used_by_one_member_at_a_time() {
     let (_folder, data) = fresh();
     let _server = Server::start(&data, &[]);
-    assert_refused(&data, &[], &format!("quorate: data directory {} is in use by another process", data.display()));
+    assert_refused(
+        &data,
+        &[],
+        &format!(
+            "quorate: data directory {} is in use by another process",
+            data.display()
+        ),
+    );
 }
 
 #[tokio::test]
 async fn a_member_stays_who_it_is_whatever_it_is_told_later() {
     async fn identity(server: &Server) -> (u64, u64) {
-        let answer = server.kv().await.range(RangeRequest { key: "k".into(), ..RangeRequest::default() }).await;
-        let header = answer.expect("an answer").into_inner().header.expect("a header");
+        let answer = server
+            .kv()
+            .await
+            .range(RangeRequest {
+                key: "k".into(),
+                ..RangeRequest::default()
+            })
+            .await;
+        let header = answer
+            .expect("an answer")
+            .into_inner()
+            .header
+            .expect("a header");
         (header.cluster_id, header.member_id)
     }
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
     let first = identity(&server).await;
     drop(server);
-    let later = ["--initial-cluster-token", "another", "--initial-cluster-state", "existing"];
-    let server = Server::start(&data, &[&later[..], &["--listen-peer-urls", "http://127.0.0.1:0"]].concat());
-    assert_eq!(identity(&server).await, first, "only the first start uses --initial-*, as with etcd");
+    let later = [
+        "--initial-cluster-token",
+        "another",
+        "--initial-cluster-state",
+        "existing",
+    ];
+    let server = Server::start(
+        &data,
+        &[&later[..], &["--listen-peer-urls", "http://127.0.0.1:0"]].concat(),
+    );
+    assert_eq!(
+        identity(&server).await,
+        first,
+        "only the first start uses --initial-*, as with etcd"
+    );
 }
 
 #[test]
@@ -145,23 +233,40 @@ fn a_damaged_log_is_refused_with_file_and_offset() {
     let mut bytes = std::fs::read(&segment).expect("a readable segment");
     bytes[40] ^= 1;
     std::fs::write(&segment, bytes).expect("a writable segment");
-    let name = segment.file_name().expect("a name").to_string_lossy().into_owned();
+    let name = segment
+        .file_name()
+        .expect("a name")
+        .to_string_lossy()
+        .into_owned();
     assert_refused(&data, &[], &name);
     assert_refused(&data, &[], "offset");
     let (is_whole, _, error) = dump(&data);
-    assert!(!is_whole && error.contains(&name) && error.contains("offset"), "{error}");
+    assert!(
+        !is_whole && error.contains(&name) && error.contains("offset"),
+        "{error}"
+    );
 }
 
 #[tokio::test]
 async fn a_log_can_be_looked_into() {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
-    let put = PutRequest { key: "k".into(), value: "v".into(), ..PutRequest::default() };
+    let put = PutRequest {
+        key: "k".into(),
+        value: "v".into(),
+        ..PutRequest::default()
+    };
     server.kv().await.put(put).await.expect("a write");
     server.terminate().await;
     let (is_whole, records, error) = dump(&data);
     assert!(is_whole, "{error}");
-    for record in ["metadata", "entry    index=0", "entry    index=2", "vote=committed", "crc=ok"] {
+    for record in [
+        "metadata",
+        "entry    index=0",
+        "entry    index=2",
+        "vote=committed",
+        "crc=ok",
+    ] {
         assert!(records.contains(record), "no {record:?} in:\n{records}");
     }
 }
@@ -169,7 +274,10 @@ async fn a_log_can_be_looked_into() {
 /// Runs `quorate wal dump`. Returns whether it succeeded, its output and its errors.
 fn dump(data: &std::path::Path) -> (bool, String, String) {
     let binary = env!("CARGO_BIN_EXE_quorate");
-    let ran = std::process::Command::new(binary).args(["wal", "dump"]).arg(data.join("wal")).output();
+    let ran = std::process::Command::new(binary)
+        .args(["wal", "dump"])
+        .arg(data.join("wal"))
+        .output();
     let ran = ran.expect("the binary runs");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
     (ran.status.success(), text(ran.stdout), text(ran.stderr))
@@ -178,24 +286,58 @@ fn dump(data: &std::path::Path) -> (bool, String, String) {
 #[test]
 fn a_list_of_members_that_does_not_fit_is_refused() {
     let (_folder, data) = fresh();
-    let peers =
-        ["--listen-peer-urls=http://127.0.0.1:0", "--name=a", "--initial-advertise-peer-urls=http://127.0.0.1:1"];
+    let peers = [
+        "--listen-peer-urls=http://127.0.0.1:0",
+        "--name=a",
+        "--initial-advertise-peer-urls=http://127.0.0.1:1",
+    ];
     let assert = |initial: &str, state: &str, reason: &str| {
-        let initial = [format!("--initial-cluster={initial}"), format!("--initial-cluster-state={state}")];
-        assert_refused(&data, &[&peers[..], &[&initial[0], &initial[1]]].concat(), reason);
+        let initial = [
+            format!("--initial-cluster={initial}"),
+            format!("--initial-cluster-state={state}"),
+        ];
+        assert_refused(
+            &data,
+            &[&peers[..], &[&initial[0], &initial[1]]].concat(),
+            reason,
+        );
     };
-    assert("b=http://127.0.0.1:1", "new", "does not name this member (\"a\")");
-    assert("a=http://127.0.0.1:2", "new", "has http://127.0.0.1:2 for \"a\", but --initial-advertise-peer-urls has");
-    assert("a=http://127.0.0.1:1,b=http://127.0.0.1:1", "new", "has two members at http://127.0.0.1:1");
+    assert(
+        "b=http://127.0.0.1:1",
+        "new",
+        "does not name this member (\"a\")",
+    );
+    assert(
+        "a=http://127.0.0.1:2",
+        "new",
+        "has http://127.0.0.1:2 for \"a\", but --initial-advertise-peer-urls has",
+    );
+    assert(
+        "a=http://127.0.0.1:1,b=http://127.0.0.1:1",
+        "new",
+        "has two members at http://127.0.0.1:1",
+    );
     assert("a=http://127.0.0.1:1", "existing", "names no other member");
 }
 
 #[test]
 fn flags_are_refused_with_their_name() {
     let (_folder, data) = fresh();
-    assert_refused(&data, &["--peer-cert-file", "c.pem"], "--peer-cert-file and --peer-key-file need each other");
-    assert_refused(&data, &["--election-timeout", "200"], "--election-timeout (200 ms)");
-    assert_refused(&data, &["--log-level", "chatty"], "debug, info, warn or error");
+    assert_refused(
+        &data,
+        &["--peer-cert-file", "c.pem"],
+        "--peer-cert-file and --peer-key-file need each other",
+    );
+    assert_refused(
+        &data,
+        &["--election-timeout", "200"],
+        "--election-timeout (200 ms)",
+    );
+    assert_refused(
+        &data,
+        &["--log-level", "chatty"],
+        "debug, info, warn or error",
+    );
     let (code, said) = refused(&data, &["--no-such-flag"]);
     assert_eq!(code, Some(2));
     assert!(said.contains("--no-such-flag"), "{said}");

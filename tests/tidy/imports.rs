@@ -1,7 +1,7 @@
 //! The imports between the files of one crate, and their cycles. Tests are left out.
 //!
-//! This reads the source as text: the paths of every `use`, and all other paths that begin with `crate::` or `super::`. A re-exported name counts as
-//! an import of the file that defines it.
+//! This reads the source as text: the paths of every `use`, and all other paths that begin with
+//! `crate::` or `super::`. A re-exported name counts as an import of the file that defines it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -17,32 +17,57 @@ pub(crate) struct Imports {
 impl Imports {
     /// Reads the files of the crate that has its `lib.rs` or `main.rs` in `root`.
     pub(crate) fn of(root: &Path, files: &[PathBuf]) -> Self {
-        let read =
-            |file: &PathBuf| (module_of(root, file), code(&std::fs::read_to_string(file).expect("a source file")));
+        let read = |file: &PathBuf| {
+            (
+                module_of(root, file),
+                code(&std::fs::read_to_string(file).expect("a source file")),
+            )
+        };
         let sources: BTreeMap<Module, String> = files.iter().map(read).collect();
         let names = Names::of(&sources);
         let imported = |(module, source): (&Module, &String)| {
-            let paths = paths_in(source).into_iter().filter_map(|path| names.absolute(module, path));
-            let files = paths.map(|path| names.file_of(path)).filter(|file| file != module).collect();
+            let paths = paths_in(source)
+                .into_iter()
+                .filter_map(|path| names.absolute(module, path));
+            let files = paths
+                .map(|path| names.file_of(path))
+                .filter(|file| file != module)
+                .collect();
             (module.clone(), files)
         };
-        Self { by_module: sources.iter().map(imported).collect() }
+        Self {
+            by_module: sources.iter().map(imported).collect(),
+        }
     }
 
-    /// Returns the import cycles: the files that import each other, directly or through others. Each cycle occurs once.
+    /// Returns the import cycles: the files that import each other, directly or through others.
+    /// Each cycle occurs once.
     pub(crate) fn circles(&self) -> BTreeSet<Vec<String>> {
-        let reached: BTreeMap<&Module, BTreeSet<&Module>> =
-            self.by_module.keys().map(|module| (module, self.reached_from(module))).collect();
+        let reached: BTreeMap<&Module, BTreeSet<&Module>> = self
+            .by_module
+            .keys()
+            .map(|module| (module, self.reached_from(module)))
+            .collect();
         let circle = |(module, to): (&&Module, &BTreeSet<&Module>)| -> Vec<String> {
-            to.iter().filter(|other| reached[**other].contains(*module)).map(|other| other.join("/")).collect()
+            to.iter()
+                .filter(|other| reached[**other].contains(*module))
+                .map(|other| other.join("/"))
+                .collect()
         };
-        reached.iter().map(circle).filter(|circle| circle.len() > 1).collect()
+        reached
+            .iter()
+            .map(circle)
+            .filter(|circle| circle.len() > 1)
+            .collect()
     }
 
     fn reached_from<'a>(&'a self, module: &'a Module) -> BTreeSet<&'a Module> {
-        let (mut reached, mut next) = (BTreeSet::new(), vec![module]);
+        let mut reached = BTreeSet::new();
+        let mut next = vec![module];
         while let Some(module) = next.pop() {
-            let new = self.by_module[module].iter().filter(|imported| reached.insert(*imported));
+            let new = self.by_module[module]
+                .iter()
+                .filter(|imported| reached.insert(*imported));
             next.extend(new);
         }
         reached
@@ -57,13 +82,20 @@ struct Names<'a> {
 
 impl<'a> Names<'a> {
     fn of(sources: &'a BTreeMap<Module, String>) -> Self {
-        let mut names = Self { sources, re_exports: BTreeMap::new() };
+        let mut names = Self {
+            sources,
+            re_exports: BTreeMap::new(),
+        };
         for (module, source) in sources {
             for tree in source.split("\npub").filter_map(re_exported) {
                 let mut paths = Vec::new();
                 read_tree(tree, Vec::new(), &mut paths);
-                let origins: Vec<_> = paths.into_iter().filter_map(|path| names.absolute(module, path)).collect();
-                let with_name = |origin: Module| ([&module[..], &origin[origin.len() - 1..]].concat(), origin);
+                let origins: Vec<_> = paths
+                    .into_iter()
+                    .filter_map(|path| names.absolute(module, path))
+                    .collect();
+                let with_name =
+                    |origin: Module| ([&module[..], &origin[origin.len() - 1..]].concat(), origin);
                 names.re_exports.extend(origins.into_iter().map(with_name));
             }
         }
@@ -76,7 +108,13 @@ impl<'a> Names<'a> {
         match path.first()?.as_str() {
             "crate" => Some(path[1..].to_vec()),
             "self" => Some([module, &path[1..]].concat()),
-            "super" => Some([&module[..module.len().checked_sub(parents)?], &path[parents..]].concat()),
+            "super" => Some(
+                [
+                    &module[..module.len().checked_sub(parents)?],
+                    &path[parents..],
+                ]
+                .concat(),
+            ),
             child => self
                 .sources
                 .contains_key(&[module, &[child.to_owned()][..]].concat())
@@ -86,9 +124,14 @@ impl<'a> Names<'a> {
 
     /// Returns the file that defines the item at a path.
     fn file_of(&self, path: Module) -> Module {
-        let length = (0..=path.len()).rev().find(|length| self.sources.contains_key(&path[..*length]));
+        let length = (0..=path.len())
+            .rev()
+            .find(|length| self.sources.contains_key(&path[..*length]));
         let length = length.expect("every crate has a root");
-        match path.get(..=length).and_then(|name| self.re_exports.get(name)) {
+        match path
+            .get(..=length)
+            .and_then(|name| self.re_exports.get(name))
+        {
             Some(origin) => self.file_of([origin, &path[length + 1..]].concat()),
             None => path[..length].to_vec(),
         }
@@ -96,8 +139,14 @@ impl<'a> Names<'a> {
 }
 
 fn module_of(root: &Path, file: &Path) -> Module {
-    let path = file.strip_prefix(root).expect("a file of the crate").with_extension("");
-    let names: Module = path.iter().map(|name| name.to_string_lossy().into_owned()).collect();
+    let path = file
+        .strip_prefix(root)
+        .expect("a file of the crate")
+        .with_extension("");
+    let names: Module = path
+        .iter()
+        .map(|name| name.to_string_lossy().into_owned())
+        .collect();
     match names.split_last() {
         Some((last, folder)) if ["mod", "lib", "main"].contains(&last.as_str()) => folder.to_vec(),
         _ => names,
@@ -106,14 +155,17 @@ fn module_of(root: &Path, file: &Path) -> Module {
 
 /// Returns the source without comments and without code for tests.
 fn code(source: &str) -> String {
-    let (mut code, mut lines) = (String::new(), source.lines());
+    let mut code = String::new();
+    let mut lines = source.lines();
     while let Some(line) = lines.next() {
         if line != "#[cfg(test)]" {
             code.push_str(line.split("//").next().unwrap_or_default());
             code.push('\n');
             continue;
         }
-        let is_block = lines.find(|line| !line.starts_with('#')).is_some_and(|item| item.ends_with('{'));
+        let is_block = lines
+            .find(|line| !line.starts_with('#'))
+            .is_some_and(|item| item.ends_with('{'));
         if is_block {
             lines.find(|line| *line == "}");
         }
@@ -124,11 +176,19 @@ fn code(source: &str) -> String {
 /// Returns the paths of all imports, and all paths that begin with `crate::` or `super::`.
 fn paths_in(code: &str) -> Vec<Module> {
     let is_name = |before: char| before.is_alphanumeric() || "_:".contains(before);
-    let inside = ["crate::", "super::"].into_iter().flat_map(|start| code.match_indices(start));
-    let inside = inside.map(|(at, _)| at).filter(|at| !code[..*at].ends_with(is_name));
-    let imports = code.match_indices("use ").map(|(at, import)| (at, at + import.len()));
+    let inside = ["crate::", "super::"]
+        .into_iter()
+        .flat_map(|start| code.match_indices(start));
+    let inside = inside
+        .map(|(at, _)| at)
+        .filter(|at| !code[..*at].ends_with(is_name));
+    let imports = code
+        .match_indices("use ")
+        .map(|(at, import)| (at, at + import.len()));
     // This skips re-exports, because they begin with `pub`.
-    let imports = imports.filter(|(at, _)| code[..*at].trim_end_matches(' ').ends_with('\n')).map(|(_, path)| path);
+    let imports = imports
+        .filter(|(at, _)| code[..*at].trim_end_matches(' ').ends_with('\n'))
+        .map(|(_, path)| path);
     let mut paths = Vec::new();
     for at in inside.chain(imports) {
         read_tree(&code[at..], Vec::new(), &mut paths);
@@ -138,7 +198,10 @@ fn paths_in(code: &str) -> Vec<Module> {
 
 /// Returns the re-exported path of an item. The item has lost its `pub`.
 fn re_exported(item: &str) -> Option<&str> {
-    let item = item.strip_prefix('(').and_then(|scope| scope.split_once(')')).map_or(item, |(_, item)| item);
+    let item = item
+        .strip_prefix('(')
+        .and_then(|scope| scope.split_once(')'))
+        .map_or(item, |(_, item)| item);
     item.trim_start().strip_prefix("use ")
 }
 
@@ -158,10 +221,16 @@ fn read_tree<'a>(text: &'a str, mut path: Module, paths: &mut Vec<Module>) -> &'
         }
         return &group.trim_start()[1..];
     }
-    let (name, rest) = text.split_at(text.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len()));
+    let (name, rest) = text.split_at(
+        text.find(|c: char| !c.is_alphanumeric() && c != '_')
+            .unwrap_or(text.len()),
+    );
     let is_itself = name.is_empty() || name == "self" && !path.is_empty();
     path.extend((!is_itself).then(|| name.to_owned()));
-    match rest.strip_prefix("::").filter(|rest| !rest.starts_with('<')) {
+    match rest
+        .strip_prefix("::")
+        .filter(|rest| !rest.starts_with('<'))
+    {
         Some(rest) => read_tree(rest, path, paths),
         None => {
             paths.push(path);

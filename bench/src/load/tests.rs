@@ -2,7 +2,10 @@
 
 use super::*;
 
-const WINDOW: Window = Window { warm_up: Duration::from_millis(50), duration: Duration::from_millis(200) };
+const WINDOW: Window = Window {
+    warm_up: Duration::from_millis(50),
+    duration: Duration::from_millis(200),
+};
 
 /// Operation that takes a millisecond and returns the given result.
 struct Timed(Result<(), Failure>);
@@ -33,21 +36,33 @@ async fn counts_what_ends_inside_the_window() {
 
 #[tokio::test]
 async fn errors_are_counted_beside_successes() {
-    let load = run(vec![Timed(Ok(())), Timed(Err(Failure::broken("no")))]).await.unwrap();
+    let load = run(vec![Timed(Ok(())), Timed(Err(Failure::broken("no")))])
+        .await
+        .unwrap();
     assert!(load.plain_sample().figures[&Metric::Errors] > 0.0);
 }
 
 #[tokio::test]
 async fn a_run_without_a_success_fails_with_the_first_error() {
-    let failure = run(vec![Timed(Err(Failure::broken("the first")))]).await.err().unwrap();
+    let failure = run(vec![Timed(Err(Failure::broken("the first")))])
+        .await
+        .err()
+        .unwrap();
     assert_eq!(failure.to_string(), "the first");
 }
 
 #[tokio::test]
 async fn what_is_not_offered_ends_the_run_at_once() {
     let refusal = Failure::NotOffered("later".to_owned());
-    let (begun, long) = (Instant::now(), Window { duration: Duration::from_secs(60), ..WINDOW });
-    let failure = drive(vec![Timed(Ok(())), Timed(Err(refusal))], own_usage, long).await.err().unwrap();
+    let begun = Instant::now();
+    let long = Window {
+        duration: Duration::from_secs(60),
+        ..WINDOW
+    };
+    let failure = drive(vec![Timed(Ok(())), Timed(Err(refusal))], own_usage, long)
+        .await
+        .err()
+        .unwrap();
     assert!(matches!(failure, Failure::NotOffered(_)));
     assert!(begun.elapsed() < long.duration);
 }

@@ -1,12 +1,14 @@
-//! Cost of authentication: compares a mix of gets and puts by a user with a role to the same load without users.
+//! Cost of authentication: compares a mix of gets and puts by a user with a role to the same load
+//! without users.
 //!
-//! Both loads alternate on one server, and each is first once, so that the growth of the server affects both equally.
+//! Both loads alternate on one server, and each is first once, so that the growth of the server
+//! affects both equally.
 
 use bytes::Bytes;
 use proto::authpb::{Permission, permission};
 use proto::etcdserverpb::{
-    AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
-    AuthUserGrantRoleRequest, AuthenticateRequest,
+    AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest,
+    AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest,
 };
 
 use super::kv::{Shape, run_over};
@@ -30,44 +32,80 @@ pub(super) async fn cost(server: &Server, plan: &Plan) -> Result<Sample, Failure
     preload::load(server, plan, &plan.keys).await?;
     let connections = plan.connect(server, CLIENTS).await?;
     add_users(&connections, &plan.keys).await?;
-    let (mut with, mut without) = (Vec::new(), Vec::new());
+    let mut with = Vec::new();
+    let mut without = Vec::new();
     for has_users in TURNS {
         if !has_users {
             without.push(run_over(&connections, server, plan, CLIENTS, Shape::Mixed).await?);
             continue;
         }
-        connections.auth(0).auth_enable(AuthEnableRequest {}).await?;
-        let [root, user] = [log_in(&connections, USERS[0]).await?, log_in(&connections, USERS[1]).await?];
+        connections
+            .auth(0)
+            .auth_enable(AuthEnableRequest {})
+            .await?;
+        let [root, user] = [
+            log_in(&connections, USERS[0]).await?,
+            log_in(&connections, USERS[1]).await?,
+        ];
         with.push(run_over(&user, server, plan, CLIENTS, Shape::Mixed).await?);
         root.auth(0).auth_disable(AuthDisableRequest {}).await?;
     }
-    let throughput = |samples: &[Sample]| samples.iter().map(|sample| sample.figures[&Metric::Throughput]).sum::<f64>();
+    let throughput = |samples: &[Sample]| {
+        samples
+            .iter()
+            .map(|sample| sample.figures[&Metric::Throughput])
+            .sum::<f64>()
+    };
     let kept = throughput(&with) / throughput(&without) * 100.0;
     let mut sample = Sample::median_of(&with.iter().collect::<Vec<_>>());
     sample.set(Metric::Kept, kept);
     Ok(sample)
 }
 
-/// Adds the administrator, and a user who may read and write `keys` and all later keys. No other client sends requests meanwhile.
+/// Adds the administrator, and a user who may read and write `keys` and all later keys. No other
+/// client sends requests meanwhile.
 async fn add_users(connections: &Connections, keys: &KeySpace) -> Result<(), Failure> {
     let mut auth = connections.auth(0);
     for name in USERS.map(str::to_owned) {
-        auth.role_add(AuthRoleAddRequest { name: name.clone() }).await?;
-        let user = AuthUserAddRequest { name: name.clone(), password: PASSWORD.to_owned(), ..Default::default() };
+        auth.role_add(AuthRoleAddRequest { name: name.clone() })
+            .await?;
+        let user = AuthUserAddRequest {
+            name: name.clone(),
+            password: PASSWORD.to_owned(),
+            ..Default::default()
+        };
         auth.user_add(user).await?;
-        auth.user_grant_role(AuthUserGrantRoleRequest { user: name.clone(), role: name }).await?;
+        auth.user_grant_role(AuthUserGrantRoleRequest {
+            user: name.clone(),
+            role: name,
+        })
+        .await?;
     }
     let perm = Permission {
         perm_type: permission::Type::Readwrite.into(),
         key: keys.key(0),
         range_end: Bytes::from_static(&[0]),
     };
-    auth.role_grant_permission(AuthRoleGrantPermissionRequest { name: USERS[1].to_owned(), perm: Some(perm) }).await?;
+    auth.role_grant_permission(AuthRoleGrantPermissionRequest {
+        name: USERS[1].to_owned(),
+        perm: Some(perm),
+    })
+    .await?;
     Ok(())
 }
 
 /// Logs a user in, and returns connections with its token.
 async fn log_in(connections: &Connections, name: &str) -> Result<Connections, Failure> {
-    let request = AuthenticateRequest { name: name.to_owned(), password: PASSWORD.to_owned() };
-    connections.with_token(&connections.auth(0).authenticate(request).await?.into_inner().token)
+    let request = AuthenticateRequest {
+        name: name.to_owned(),
+        password: PASSWORD.to_owned(),
+    };
+    connections.with_token(
+        &connections
+            .auth(0)
+            .authenticate(request)
+            .await?
+            .into_inner()
+            .token,
+    )
 }

@@ -1,7 +1,8 @@
-//! Configuration: the time from a release until all clients that follow the configuration have received it.
+//! Configuration: the time from a release until all clients that follow the configuration have
+//! received it.
 //!
-//! A client here is only a connection that reads server-sent events. The load generator shares the machine with the server, and thousands of complete
-//! HTTP clients would slow the server down.
+//! A client here is only a connection that reads server-sent events. The load generator shares the
+//! machine with the server, and thousands of complete HTTP clients would slow the server down.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,7 +27,8 @@ use crate::servers::{Server, ServerKind};
 /// Path for new releases.
 const RELEASES: &str = "/v1/configs/bench/prod/releases";
 /// Request of a client. If the answer is not a stream, the connection ends.
-const FOLLOW: &[u8] = b"GET /v1/configs/bench/prod/events HTTP/1.1\r\nhost: bench\r\nconnection: close\r\n\r\n";
+const FOLLOW: &[u8] =
+    b"GET /v1/configs/bench/prod/events HTTP/1.1\r\nhost: bench\r\nconnection: close\r\n\r\n";
 /// Maximum number of clients that connect at the same time.
 const BEGINNING: usize = 64;
 /// Timeout for the connections of all clients.
@@ -43,7 +45,8 @@ pub(super) async fn fan_out(server: &Server, plan: &Plan) -> Result<Sample, Fail
     if server.kind() != ServerKind::Quorate {
         return Err(Failure::NotOffered("there is no configuration".to_owned()));
     }
-    let (needed, possible) = (plan.followers + OTHER_FILES, process::open_files_max());
+    let needed = plan.followers + OTHER_FILES;
+    let possible = process::open_files_max();
     if possible < needed as u64 {
         let reason = format!(
             "{} clients need {needed} open files, and {possible} are allowed: ulimit -n {needed}",
@@ -56,14 +59,23 @@ pub(super) async fn fan_out(server: &Server, plan: &Plan) -> Result<Sample, Fail
         latencies: Latencies::new(),
         received: Arc::new(Semaphore::new(0)),
     };
-    let mut publisher = Publisher { rest: Rest::open(server.address()).await?, releases: 0, followers: 0, deliveries };
+    let mut publisher = Publisher {
+        rest: Rest::open(server.address()).await?,
+        releases: 0,
+        followers: 0,
+        deliveries,
+    };
     // The configuration exists only after its first release.
     publisher.call().await?;
     publisher.followers = u32::try_from(plan.followers).unwrap_or(u32::MAX);
-    let (latencies, _followers) = (publisher.deliveries.latencies.clone(), publisher.gather(server.address()).await?);
+    let latencies = publisher.deliveries.latencies.clone();
+    let _followers = publisher.gather(server.address()).await?;
     let load = drive(vec![publisher], || server.usage(), plan.window).await?;
     let mut sample = load.sample(plan.followers as f64, &latencies);
-    sample.note = Some(format!("{} clients, an HTTP/1.1 connection each", plan.followers));
+    sample.note = Some(format!(
+        "{} clients, an HTTP/1.1 connection each",
+        plan.followers
+    ));
     Ok(sample)
 }
 
@@ -73,7 +85,8 @@ struct Deliveries {
     /// Time at which the last release was requested.
     released: Arc<Mutex<Instant>>,
     latencies: Latencies,
-    /// Has a permit for each connected client, and for each delivery of a release. Closed when a stream ends.
+    /// Has a permit for each connected client, and for each delivery of a release. Closed when a
+    /// stream ends.
     received: Arc<Semaphore>,
 }
 
@@ -88,7 +101,8 @@ struct Publisher {
 impl Publisher {
     /// Starts all clients. They end when the returned value is dropped.
     async fn gather(&self, address: SocketAddr) -> Result<JoinSet<Failure>, Failure> {
-        let (mut followers, gate) = (JoinSet::new(), Arc::new(Semaphore::new(BEGINNING)));
+        let mut followers = JoinSet::new();
+        let gate = Arc::new(Semaphore::new(BEGINNING));
         for _ in 0..self.followers {
             followers.spawn(follow(address, Arc::clone(&gate), self.deliveries.clone()));
         }
@@ -109,8 +123,11 @@ impl Publisher {
             }
             Ok(Err(_)) => Err(Failure::broken("a stream of events ended")),
             Err(_) => {
-                let missing = self.followers as usize - self.deliveries.received.available_permits();
-                Err(Failure::broken(format!("{missing} clients have received nothing for {limit:?}")))
+                let missing =
+                    self.followers as usize - self.deliveries.received.available_permits();
+                Err(Failure::broken(format!(
+                    "{missing} clients have received nothing for {limit:?}"
+                )))
             }
         }
     }
@@ -121,9 +138,15 @@ impl Operation for Publisher {
         self.releases += 1;
         let release = format!(r#"{{"changes":{{"number":{}}}}}"#, self.releases);
         *self.deliveries.released.lock() = Instant::now();
-        let (status, body) = self.rest.call(Method::POST, RELEASES, None, release.into()).await?;
+        let (status, body) = self
+            .rest
+            .call(Method::POST, RELEASES, None, release.into())
+            .await?;
         if status != StatusCode::CREATED {
-            return Err(Failure::broken(format!("POST {RELEASES}: {status}: {}", String::from_utf8_lossy(&body))));
+            return Err(Failure::broken(format!(
+                "POST {RELEASES}: {status}: {}",
+                String::from_utf8_lossy(&body)
+            )));
         }
         self.all_have_received(DELIVERY_LIMIT).await
     }
@@ -144,18 +167,24 @@ async fn listen(
     let turn = gate.acquire().await;
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(FOLLOW).await?;
-    let mut events = Events { stream, unread: BytesMut::new() };
+    let mut events = Events {
+        stream,
+        unread: BytesMut::new(),
+    };
     events.until("event: snapshot\n").await?;
     drop(turn);
     deliveries.received.add_permits(1);
     loop {
         events.until("event: release\n").await?;
-        deliveries.latencies.record(deliveries.released.lock().elapsed());
+        deliveries
+            .latencies
+            .record(deliveries.released.lock().elapsed());
         deliveries.received.add_permits(1);
     }
 }
 
-/// Reader of a stream of events. It finds only their names, and skips their data and the framing of HTTP.
+/// Reader of a stream of events. It finds only their names, and skips their data and the framing of
+/// HTTP.
 struct Events {
     stream: TcpStream,
     unread: BytesMut,

@@ -46,11 +46,24 @@ pub(super) async fn mixed(server: &Server, plan: &Plan) -> Result<Sample, Failur
     run(server, plan, CLIENTS, Shape::Mixed).await
 }
 
-async fn run(server: &Server, plan: &Plan, clients: usize, shape: Shape) -> Result<Sample, Failure> {
-    run_over(&plan.connect(server, clients).await?, server, plan, clients, shape).await
+async fn run(
+    server: &Server,
+    plan: &Plan,
+    clients: usize,
+    shape: Shape,
+) -> Result<Sample, Failure> {
+    run_over(
+        &plan.connect(server, clients).await?,
+        server,
+        plan,
+        clients,
+        shape,
+    )
+    .await
 }
 
-/// Runs the load over existing connections. If `shape` needs existing keys, they must be loaded before.
+/// Runs the load over existing connections. If `shape` needs existing keys, they must be loaded
+/// before.
 pub(super) async fn run_over(
     connections: &Connections,
     server: &Server,
@@ -58,8 +71,12 @@ pub(super) async fn run_over(
     clients: usize,
     shape: Shape,
 ) -> Result<Sample, Failure> {
-    let clients = (0..clients).map(|client| Client::new(connections, &plan.keys, client, shape)).collect();
-    Ok(drive(clients, || server.usage(), plan.window).await?.plain_sample())
+    let clients = (0..clients)
+        .map(|client| Client::new(connections, &plan.keys, client, shape))
+        .collect();
+    Ok(drive(clients, || server.usage(), plan.window)
+        .await?
+        .plain_sample())
 }
 
 /// Operation of a client.
@@ -84,20 +101,40 @@ struct Client {
 
 impl Client {
     fn new(connections: &Connections, keys: &KeySpace, number: usize, shape: Shape) -> Self {
-        Self { kv: connections.kv(number), keys: keys.clone(), picker: keys.picker(number), shape }
+        Self {
+            kv: connections.kv(number),
+            keys: keys.clone(),
+            picker: keys.picker(number),
+            shape,
+        }
     }
 
     async fn put(&mut self) -> Result<(), Failure> {
         let number = self.picker.number();
-        let (key, value) = (self.keys.key(number), self.keys.value(number));
-        self.kv.put(PutRequest { key, value, ..PutRequest::default() }).await?;
+        let key = self.keys.key(number);
+        let value = self.keys.value(number);
+        self.kv
+            .put(PutRequest {
+                key,
+                value,
+                ..PutRequest::default()
+            })
+            .await?;
         Ok(())
     }
 
     async fn get(&mut self, consistency: Consistency) -> Result<(), Failure> {
         let key = self.keys.key(self.picker.number());
         let serializable = consistency == Consistency::Serializable;
-        self.range(RangeRequest { key, serializable, ..RangeRequest::default() }, 1).await
+        self.range(
+            RangeRequest {
+                key,
+                serializable,
+                ..RangeRequest::default()
+            },
+            1,
+        )
+        .await
     }
 
     async fn range_of_many(&mut self) -> Result<(), Failure> {
@@ -114,7 +151,13 @@ impl Client {
 
     async fn range(&mut self, request: RangeRequest, expected: usize) -> Result<(), Failure> {
         let found = self.kv.range(request).await?.into_inner().kvs.len();
-        if found == expected { Ok(()) } else { Err(Failure::broken(format!("{found} keys instead of {expected}"))) }
+        if found == expected {
+            Ok(())
+        } else {
+            Err(Failure::broken(format!(
+                "{found} keys instead of {expected}"
+            )))
+        }
     }
 }
 

@@ -16,20 +16,36 @@ use crate::servers::Server;
 const CLIENTS: usize = 64;
 /// TTL of all leases in seconds. It is longer than the load, so that none expires.
 pub(super) const TTL_S: i64 = 600;
-/// Maximum number of unsent keepalives on a stream. Each keepalive waits for the answer to the previous one.
+/// Maximum number of unsent keepalives on a stream. Each keepalive waits for the answer to the
+/// previous one.
 const KEEP_ALIVES_IN_FLIGHT: usize = 1;
 
 /// Grants a lease with this TTL in seconds, over the connection of the client with this number.
-pub(super) async fn grant_one(connections: &Connections, client: usize, ttl: i64) -> Result<i64, Failure> {
+pub(super) async fn grant_one(
+    connections: &Connections,
+    client: usize,
+    ttl: i64,
+) -> Result<i64, Failure> {
     let request = LeaseGrantRequest { ttl, id: 0 };
-    Ok(connections.lease(client).lease_grant(request).await?.into_inner().id)
+    Ok(connections
+        .lease(client)
+        .lease_grant(request)
+        .await?
+        .into_inner()
+        .id)
 }
 
 /// Measures lease grants. No lease is revoked.
 pub(super) async fn grant(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
     let connections = plan.connect(server, CLIENTS).await?;
-    let clients = (0..CLIENTS).map(|client| Granter { lease: connections.lease(client) }).collect();
-    Ok(drive(clients, || server.usage(), plan.window).await?.plain_sample())
+    let clients = (0..CLIENTS)
+        .map(|client| Granter {
+            lease: connections.lease(client),
+        })
+        .collect();
+    Ok(drive(clients, || server.usage(), plan.window)
+        .await?
+        .plain_sample())
 }
 
 struct Granter {
@@ -38,8 +54,16 @@ struct Granter {
 
 impl Operation for Granter {
     async fn call(&mut self) -> Result<(), Failure> {
-        let answer = self.lease.lease_grant(LeaseGrantRequest { ttl: TTL_S, id: 0 }).await?.into_inner();
-        if answer.id == 0 { Err(Failure::broken("a granted lease has no id")) } else { Ok(()) }
+        let answer = self
+            .lease
+            .lease_grant(LeaseGrantRequest { ttl: TTL_S, id: 0 })
+            .await?
+            .into_inner();
+        if answer.id == 0 {
+            Err(Failure::broken("a granted lease has no id"))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -50,7 +74,9 @@ pub(super) async fn keep_alive(server: &Server, plan: &Plan) -> Result<Sample, F
     for client in 0..CLIENTS {
         clients.push(Keeper::open(&connections, client, TTL_S).await?);
     }
-    Ok(drive(clients, || server.usage(), plan.window).await?.plain_sample())
+    Ok(drive(clients, || server.usage(), plan.window)
+        .await?
+        .plain_sample())
 }
 
 /// A lease, and the stream for its keepalives.
@@ -62,13 +88,27 @@ pub(super) struct Keeper {
 
 impl Keeper {
     /// Grants a lease with this TTL in seconds, and opens the stream.
-    pub(super) async fn open(connections: &Connections, client: usize, ttl: i64) -> Result<Self, Failure> {
+    pub(super) async fn open(
+        connections: &Connections,
+        client: usize,
+        ttl: i64,
+    ) -> Result<Self, Failure> {
         let id = grant_one(connections, client, ttl).await?;
         let (requests, outgoing) = mpsc::channel(KEEP_ALIVES_IN_FLIGHT);
         // A server may answer the call only after the first request.
-        requests.try_send(LeaseKeepAliveRequest { id }).map_err(|error| Failure::broken(error.to_string()))?;
-        let answers = connections.lease(client).lease_keep_alive(ReceiverStream::new(outgoing)).await?.into_inner();
-        let mut keeper = Self { id, requests, answers };
+        requests
+            .try_send(LeaseKeepAliveRequest { id })
+            .map_err(|error| Failure::broken(error.to_string()))?;
+        let answers = connections
+            .lease(client)
+            .lease_keep_alive(ReceiverStream::new(outgoing))
+            .await?
+            .into_inner();
+        let mut keeper = Self {
+            id,
+            requests,
+            answers,
+        };
         keeper.answer().await?;
         Ok(keeper)
     }
@@ -77,7 +117,9 @@ impl Keeper {
         let answer = self.answers.message().await?;
         match answer {
             Some(answer) if answer.id == self.id && answer.ttl > 0 => Ok(()),
-            Some(answer) => Err(Failure::broken(format!("the lease is not kept alive: {answer:?}"))),
+            Some(answer) => Err(Failure::broken(format!(
+                "the lease is not kept alive: {answer:?}"
+            ))),
             None => Err(Failure::broken("the keep-alive stream ended")),
         }
     }
@@ -86,7 +128,10 @@ impl Keeper {
 impl Operation for Keeper {
     async fn call(&mut self) -> Result<(), Failure> {
         let request = LeaseKeepAliveRequest { id: self.id };
-        self.requests.send(request).await.map_err(|_| Failure::broken("the keep-alive stream ended"))?;
+        self.requests
+            .send(request)
+            .await
+            .map_err(|_| Failure::broken("the keep-alive stream ended"))?;
         self.answer().await
     }
 }

@@ -1,7 +1,8 @@
 //! Locks: one for each client, and one lock for which all clients compete.
 //!
-//! A client takes a lock over etcd's lock service (gRPC), or over the REST API, which only Quorate has. The contended scenario measures hand-offs:
-//! from the start of the release until the next client has the answer that it holds the lock. Two holders at the same time are an error.
+//! A client takes a lock over etcd's lock service (gRPC), or over the REST API, which only Quorate
+//! has. The contended scenario measures hand-offs: from the start of the release until the next
+//! client has the answer that it holds the lock. Two holders at the same time are an error.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -27,7 +28,8 @@ const CONTENDERS: usize = 16;
 pub(super) const SESSIONS: &str = "/v1/sessions";
 /// Body of a request for a session. Its TTL is longer than the run.
 const SESSION: &str = r#"{"ttl":"300s"}"#;
-/// Body of a claim. The server answers at the latest after `wait`, and keeps the position in the queue until the next request.
+/// Body of a claim. The server answers at the latest after `wait`, and keeps the position in the
+/// queue until the next request.
 const CLAIM: &str = r#"{"wait":"30s","keep_place":true}"#;
 
 /// Measures lock and unlock without contention.
@@ -36,9 +38,13 @@ pub(super) async fn own(server: &Server, plan: &Plan, api: LockApi) -> Result<Sa
     let api = Api::of(api, server);
     let mut owners = Vec::new();
     for client in 0..OWNERS {
-        owners.push(Owner(LockHandle::open(api, server, &connections, client, &format!("own-{client}")).await?));
+        owners.push(Owner(
+            LockHandle::open(api, server, &connections, client, &format!("own-{client}")).await?,
+        ));
     }
-    let mut sample = drive(owners, || server.usage(), plan.window).await?.plain_sample();
+    let mut sample = drive(owners, || server.usage(), plan.window)
+        .await?
+        .plain_sample();
     sample.note = Some(api.note());
     Ok(sample)
 }
@@ -56,11 +62,17 @@ impl Operation for Owner {
 pub(super) async fn hot(server: &Server, plan: &Plan, api: LockApi) -> Result<Sample, Failure> {
     let connections = plan.connect(server, CONTENDERS).await?;
     let api = Api::of(api, server);
-    let hand_off = HandOff { state: Arc::new(Mutex::new(State::Free)), latencies: Latencies::new() };
+    let hand_off = HandOff {
+        state: Arc::new(Mutex::new(State::Free)),
+        latencies: Latencies::new(),
+    };
     let mut contenders = Vec::new();
     for client in 0..CONTENDERS {
         let lock = LockHandle::open(api, server, &connections, client, "hot").await?;
-        contenders.push(Contender { lock, hand_off: hand_off.clone() });
+        contenders.push(Contender {
+            lock,
+            hand_off: hand_off.clone(),
+        });
     }
     let load = drive(contenders, || server.usage(), plan.window).await?;
     let mut sample = load.sample(1.0, &hand_off.latencies);
@@ -138,8 +150,14 @@ impl Api {
 
 /// A lock of one client, over one of the two APIs.
 enum LockHandle {
-    Grpc { client: LockClient<Connection>, request: LockRequest },
-    Rest { rest: Rest, claim: String },
+    Grpc {
+        client: LockClient<Connection>,
+        request: LockRequest,
+    },
+    Rest {
+        rest: Rest,
+        claim: String,
+    },
 }
 
 /// Proof that the client holds the lock. The release needs it.
@@ -171,23 +189,42 @@ impl LockHandle {
         match api {
             Api::Grpc => {
                 let lease = lease::grant_one(connections, client, lease::TTL_S).await?;
-                let request = LockRequest { name: Bytes::from(name.to_owned()), lease };
-                Ok(Self::Grpc { client: connections.lock(client), request })
+                let request = LockRequest {
+                    name: Bytes::from(name.to_owned()),
+                    lease,
+                };
+                Ok(Self::Grpc {
+                    client: connections.lock(client),
+                    request,
+                })
             }
             Api::Rest => Self::open_rest(Rest::open(server.address()).await?, name).await,
         }
     }
 
     async fn open_rest(mut rest: Rest, name: &str) -> Result<Self, Failure> {
-        let answer = rest.call(Method::POST, SESSIONS, None, Bytes::from_static(SESSION.as_bytes())).await?;
+        let answer = rest
+            .call(
+                Method::POST,
+                SESSIONS,
+                None,
+                Bytes::from_static(SESSION.as_bytes()),
+            )
+            .await?;
         match answer.0 {
             StatusCode::CREATED => {
                 let session: Session = parse(&answer.1)?;
-                Ok(Self::Rest { rest, claim: format!("/v1/locks/{name}/claims/{}", session.id) })
+                Ok(Self::Rest {
+                    rest,
+                    claim: format!("/v1/locks/{name}/claims/{}", session.id),
+                })
             }
-            StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_IMPLEMENTED => {
-                Err(Failure::NotOffered(format!("POST {SESSIONS}: {}", answer.0)))
-            }
+            StatusCode::NOT_FOUND
+            | StatusCode::METHOD_NOT_ALLOWED
+            | StatusCode::NOT_IMPLEMENTED => Err(Failure::NotOffered(format!(
+                "POST {SESSIONS}: {}",
+                answer.0
+            ))),
             _ => Err(unexpected("POST of a session", &answer)),
         }
     }
@@ -195,11 +232,22 @@ impl LockHandle {
     /// Waits until the client holds the lock.
     async fn acquire(&mut self) -> Result<Held, Failure> {
         match self {
-            Self::Grpc { client, request } => Ok(Held::Key(client.lock(request.clone()).await?.into_inner().key)),
+            Self::Grpc { client, request } => Ok(Held::Key(
+                client.lock(request.clone()).await?.into_inner().key,
+            )),
             Self::Rest { rest, claim } => loop {
-                let answer = rest.call(Method::PUT, claim, None, Bytes::from_static(CLAIM.as_bytes())).await?;
+                let answer = rest
+                    .call(
+                        Method::PUT,
+                        claim,
+                        None,
+                        Bytes::from_static(CLAIM.as_bytes()),
+                    )
+                    .await?;
                 match answer.0 {
-                    StatusCode::OK | StatusCode::CREATED => return Ok(Held::Token(parse::<Claim>(&answer.1)?.token)),
+                    StatusCode::OK | StatusCode::CREATED => {
+                        return Ok(Held::Token(parse::<Claim>(&answer.1)?.token));
+                    }
                     // The claim is still in the queue. The next request keeps its position.
                     StatusCode::ACCEPTED => {}
                     _ => return Err(unexpected("PUT of a claim", &answer)),
@@ -215,25 +263,43 @@ impl LockHandle {
                 Ok(())
             }
             (Self::Rest { rest, claim }, Held::Token(token)) => {
-                let answer = rest.call(Method::DELETE, claim, Some(&format!("\"{token}\"")), Bytes::new()).await?;
-                if answer.0.is_success() { Ok(()) } else { Err(unexpected("DELETE of a claim", &answer)) }
+                let answer = rest
+                    .call(
+                        Method::DELETE,
+                        claim,
+                        Some(&format!("\"{token}\"")),
+                        Bytes::new(),
+                    )
+                    .await?;
+                if answer.0.is_success() {
+                    Ok(())
+                } else {
+                    Err(unexpected("DELETE of a claim", &answer))
+                }
             }
-            (Self::Grpc { .. }, Held::Token(_)) | (Self::Rest { .. }, Held::Key(_)) => {
-                Err(Failure::broken("a lock must be released over the API that it was taken over"))
-            }
+            (Self::Grpc { .. }, Held::Token(_)) | (Self::Rest { .. }, Held::Key(_)) => Err(
+                Failure::broken("a lock must be released over the API that it was taken over"),
+            ),
         }
     }
 }
 
 /// Parses the JSON document of an answer.
 pub(super) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Failure> {
-    serde_json::from_slice(body)
-        .map_err(|error| Failure::broken(format!("unexpected answer ({error}): {}", String::from_utf8_lossy(body))))
+    serde_json::from_slice(body).map_err(|error| {
+        Failure::broken(format!(
+            "unexpected answer ({error}): {}",
+            String::from_utf8_lossy(body)
+        ))
+    })
 }
 
 /// Makes the failure for an unexpected answer.
 pub(super) fn unexpected(what: &str, (status, body): &(StatusCode, Bytes)) -> Failure {
-    Failure::broken(format!("{what}: {status}: {}", String::from_utf8_lossy(body)))
+    Failure::broken(format!(
+        "{what}: {status}: {}",
+        String::from_utf8_lossy(body)
+    ))
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
-//! Failure of a lock holder: the time from kill -9 of its process until the next client holds the lock.
+//! Failure of a lock holder: the time from kill -9 of its process until the next client holds the
+//! lock.
 //!
-//! Each server is used in its common way: Quorate and etcd through this project's client, Redis with `SET … NX PX`. The holder is this program in a
-//! separate process, so that the operating system closes its connections. The TTL of the lock is the same on all servers.
+//! Each server is used in its common way: Quorate and etcd through this project's client, Redis
+//! with `SET … NX PX`. The holder is this program in a separate process, so that the operating
+//! system closes its connections. The TTL of the lock is the same on all servers.
 
 use std::net::SocketAddr;
 use std::process::Stdio;
@@ -40,8 +42,11 @@ pub(crate) struct HolderArguments {
 /// # Errors
 /// The server is unknown, or fails.
 pub(crate) fn run(arguments: &HolderArguments) -> anyhow::Result<()> {
-    let kind = ServerKind::named(&arguments.server).ok_or_else(|| anyhow::anyhow!("no such server"))?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let kind =
+        ServerKind::named(&arguments.server).ok_or_else(|| anyhow::anyhow!("no such server"))?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
     runtime.block_on(async {
         let mut held = Lock::take(kind, arguments.address).await?;
         println!("held");
@@ -51,7 +56,8 @@ pub(crate) fn run(arguments: &HolderArguments) -> anyhow::Result<()> {
 
 /// Kills holders one after the other, and measures each time until the next client holds the lock.
 pub(super) async fn killed(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
-    let (kind, address) = (server.kind(), server.address());
+    let kind = server.kind();
+    let address = server.address();
     let times = Latencies::new();
     for _ in 0..plan.outages {
         let mut holder = start_holder(kind, address).await?;
@@ -59,7 +65,9 @@ pub(super) async fn killed(server: &Server, plan: &Plan) -> Result<Sample, Failu
         sleep(REST).await;
         let killed = Instant::now();
         holder.start_kill()?;
-        let lock = next.await.map_err(|error| Failure::broken(error.to_string()))??;
+        let lock = next
+            .await
+            .map_err(|error| Failure::broken(error.to_string()))??;
         times.record(killed.elapsed());
         holder.wait().await?;
         lock.release().await?;
@@ -67,7 +75,11 @@ pub(super) async fn killed(server: &Server, plan: &Plan) -> Result<Sample, Failu
     let mut sample = Sample::default();
     sample.set(Metric::P50, times.micros_at(0.5));
     sample.set(Metric::P99, times.micros_at(0.99));
-    sample.note = Some(format!("{} hand-offs; TTL {} s, disconnect grace 0", plan.outages, TTL.as_secs()));
+    sample.note = Some(format!(
+        "{} hand-offs; TTL {} s, disconnect grace 0",
+        plan.outages,
+        TTL.as_secs()
+    ));
     Ok(sample)
 }
 
@@ -75,9 +87,19 @@ pub(super) async fn killed(server: &Server, plan: &Plan) -> Result<Sample, Failu
 async fn start_holder(kind: ServerKind, address: SocketAddr) -> Result<Child, Failure> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["hold", &kind.to_string(), &address.to_string()]);
-    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
-    let output = child.stdout.as_mut().ok_or_else(|| Failure::broken("the holder has no output"))?;
-    output.read_u8().await.map_err(|error| Failure::broken(format!("the holder does not get the lock: {error}")))?;
+    let mut child = command
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    let output = child
+        .stdout
+        .as_mut()
+        .ok_or_else(|| Failure::broken("the holder has no output"))?;
+    output
+        .read_u8()
+        .await
+        .map_err(|error| Failure::broken(format!("the holder does not get the lock: {error}")))?;
     Ok(child)
 }
 
@@ -94,7 +116,12 @@ impl Lock {
         match kind {
             ServerKind::Quorate => {
                 let endpoints = vec![format!("http://{address}")];
-                let options = Options { endpoints, ttl: TTL, disconnect_grace: Duration::ZERO, ..Options::default() };
+                let options = Options {
+                    endpoints,
+                    ttl: TTL,
+                    disconnect_grace: Duration::ZERO,
+                    ..Options::default()
+                };
                 let client = Quorate::with(options)?;
                 let held = client.lock(NAME).await?;
                 Ok(Self::Quorate(client, held))

@@ -1,6 +1,7 @@
 //! Many sessions: 100,000 in the queue of one lock, and 50,000 with an event stream each.
 //!
-//! Both scenarios use the REST API over HTTP/2. With a separate connection for each session, they would measure the machine rather than the server.
+//! Both scenarios use the REST API over HTTP/2. With a separate connection for each session, they
+//! would measure the machine rather than the server.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -36,7 +37,8 @@ const HAND_OFFS: usize = 500;
 const SETTLE: Duration = Duration::from_secs(3);
 /// Body of a claim that opens a new session, and keeps its position in the queue.
 const PLACE: &str = r#"{"ttl":"600s","keep_place":true}"#;
-/// Body of a session with a stream. Its TTL is so short that it would end during the measurement without keepalives.
+/// Body of a session with a stream. Its TTL is so short that it would end during the measurement
+/// without keepalives.
 const BOUND_SESSION: &str = r#"{"ttl":"10s"}"#;
 const BOUND_TTL: Duration = Duration::from_secs(10);
 
@@ -49,12 +51,19 @@ struct Place {
     position: usize,
 }
 
-/// Measures the memory per waiter, and hand-offs at the head of a long queue. For comparison, also measures hand-offs in a short queue.
+/// Measures the memory per waiter, and hand-offs at the head of a long queue. For comparison, also
+/// measures hand-offs in a short queue.
 pub(super) async fn waiters(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
     let rest = open(server, plan.connections).await?;
-    let short = hand_offs(&rest, "short", &line_up(&rest, "short", HAND_OFFS + 1).await?).await?;
+    let short = hand_offs(
+        &rest,
+        "short",
+        &line_up(&rest, "short", HAND_OFFS + 1).await?,
+    )
+    .await?;
     sleep(SETTLE).await;
-    let (before, count) = (server.usage()?, (plan.bulk_keys / KEYS_PER_WAITER).max(HAND_OFFS + 1));
+    let before = server.usage()?;
+    let count = (plan.bulk_keys / KEYS_PER_WAITER).max(HAND_OFFS + 1);
     let line = line_up(&rest, "long", count).await?;
     sleep(SETTLE).await;
     let after = server.usage()?;
@@ -63,14 +72,20 @@ pub(super) async fn waiters(server: &Server, plan: &Plan) -> Result<Sample, Fail
     let mut sample = Sample::default();
     sample.set(Metric::P50, long.micros_at(0.5));
     sample.set(Metric::P99, long.micros_at(0.99));
-    sample.set(Metric::BytesEach, growth(before.rss_kib, after.rss_kib, count));
+    sample.set(
+        Metric::BytesEach,
+        growth(before.rss_kib, after.rss_kib, count),
+    );
     sample.set(Metric::PeakRss, after.peak_rss_kib as f64);
     let [p50, p99] = [0.5, 0.99].map(|quantile| short.micros_at(quantile) / 1_000.0);
-    sample.note = Some(format!("{count} wait; in a line of {HAND_OFFS} a hand-off takes {p50:.3} ms, p99 {p99:.3}"));
+    sample.note = Some(format!(
+        "{count} wait; in a line of {HAND_OFFS} a hand-off takes {p50:.3} ms, p99 {p99:.3}"
+    ));
     Ok(sample)
 }
 
-/// Measures the memory per session with a stream. Checks that all sessions stay alive with one keepalive request per connection.
+/// Measures the memory per session with a stream. Checks that all sessions stay alive with one
+/// keepalive request per connection.
 pub(super) async fn sessions(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
     let count = (plan.bulk_keys / KEYS_PER_SESSION).max(SESSIONS_PER_CONNECTION);
     let rest = open(server, 1).await?;
@@ -78,10 +93,12 @@ pub(super) async fn sessions(server: &Server, plan: &Plan) -> Result<Sample, Fai
     drop(bind(&rest[0]).await?);
     sleep(SETTLE).await;
     let before = server.usage()?;
-    let (mut bound, mut keepalives) = (Vec::with_capacity(count), JoinSet::new());
+    let mut bound = Vec::with_capacity(count);
+    let mut keepalives = JoinSet::new();
     for _ in 0..count.div_ceil(SESSIONS_PER_CONNECTION) {
         let connection = open(server, 1).await?.remove(0);
-        let (mut opening, first) = (JoinSet::new(), bound.len());
+        let mut opening = JoinSet::new();
+        let first = bound.len();
         for _ in 0..SESSIONS_PER_CONNECTION.min(count - bound.len()) {
             let connection = connection.clone();
             opening.spawn(async move { bind(&connection).await });
@@ -93,19 +110,29 @@ pub(super) async fn sessions(server: &Server, plan: &Plan) -> Result<Sample, Fai
         keepalives.spawn(keep_alive(connection, ids));
     }
     sleep(SETTLE).await;
-    let (after, begun) = (server.usage()?, Instant::now());
+    let after = server.usage()?;
+    let begun = Instant::now();
     sleep(BOUND_TTL * 2).await;
-    let at_rest = (server.usage()?.cpu.saturating_sub(after.cpu)).as_secs_f64() / begun.elapsed().as_secs_f64();
+    let at_rest = (server.usage()?.cpu.saturating_sub(after.cpu)).as_secs_f64()
+        / begun.elapsed().as_secs_f64();
     for (id, _) in bound.iter().step_by((count / HAND_OFFS).max(1)) {
-        let answer = rest[0].call(Method::GET, &format!("{SESSIONS}/{id}"), Bytes::new()).await?;
+        let answer = rest[0]
+            .call(Method::GET, &format!("{SESSIONS}/{id}"), Bytes::new())
+            .await?;
         if answer.0 != StatusCode::OK {
             return Err(unexpected("GET of a session that is on a stream", &answer));
         }
     }
     let mut sample = Sample::default();
-    sample.set(Metric::BytesEach, growth(before.rss_kib, after.rss_kib, count));
+    sample.set(
+        Metric::BytesEach,
+        growth(before.rss_kib, after.rss_kib, count),
+    );
     sample.set(Metric::PeakRss, after.peak_rss_kib as f64);
-    sample.note = Some(format!("{count} sessions; at rest they take {:.1} % of a core", at_rest * 100.0));
+    sample.note = Some(format!(
+        "{count} sessions; at rest they take {:.1} % of a core",
+        at_rest * 100.0
+    ));
     Ok(sample)
 }
 
@@ -115,7 +142,9 @@ fn growth(before_kib: u64, after_kib: u64, count: usize) -> f64 {
 
 async fn open(server: &Server, connections: usize) -> Result<Vec<RestStreams>, Failure> {
     if server.kind() != ServerKind::Quorate {
-        return Err(Failure::NotOffered("there is no REST API of sessions and locks".to_owned()));
+        return Err(Failure::NotOffered(
+            "there is no REST API of sessions and locks".to_owned(),
+        ));
     }
     let mut all = Vec::new();
     for _ in 0..connections {
@@ -124,9 +153,11 @@ async fn open(server: &Server, connections: usize) -> Result<Vec<RestStreams>, F
     Ok(all)
 }
 
-/// Sends keepalives for sessions until it is dropped. Errors are ignored, because the sessions are checked at the end.
+/// Sends keepalives for sessions until it is dropped. Errors are ignored, because the sessions are
+/// checked at the end.
 async fn keep_alive(rest: RestStreams, ids: Vec<String>) {
-    let (path, body) = (format!("{SESSIONS}:keepalive"), Bytes::from(json!({"ids": ids}).to_string()));
+    let path = format!("{SESSIONS}:keepalive");
+    let body = Bytes::from(json!({"ids": ids}).to_string());
     loop {
         sleep(BOUND_TTL / 3).await;
         let _ = rest.call(Method::POST, &path, body.clone()).await;
@@ -135,29 +166,49 @@ async fn keep_alive(rest: RestStreams, ids: Vec<String>) {
 
 /// Opens a session and its event stream.
 async fn bind(rest: &RestStreams) -> Result<(String, Response<Incoming>), Failure> {
-    let answer = rest.call(Method::POST, SESSIONS, Bytes::from_static(BOUND_SESSION.as_bytes())).await?;
+    let answer = rest
+        .call(
+            Method::POST,
+            SESSIONS,
+            Bytes::from_static(BOUND_SESSION.as_bytes()),
+        )
+        .await?;
     if answer.0 != StatusCode::CREATED {
         return Err(unexpected("POST of a session", &answer));
     }
     let Session { id } = parse(&answer.1)?;
-    let stream = rest.send(Method::GET, &format!("{SESSIONS}/{id}/events"), Bytes::new()).await?;
+    let stream = rest
+        .send(
+            Method::GET,
+            &format!("{SESSIONS}/{id}/events"),
+            Bytes::new(),
+        )
+        .await?;
     if stream.status() != StatusCode::OK {
-        return Err(Failure::broken(format!("GET of the stream of a session: {}", stream.status())));
+        return Err(Failure::broken(format!(
+            "GET of the stream of a session: {}",
+            stream.status()
+        )));
     }
     Ok((id, stream))
 }
 
 /// Puts `count` claims into the queue of a free lock. Returns them in the order of the queue.
 async fn line_up(rest: &[RestStreams], lock: &str, count: usize) -> Result<Vec<Place>, Failure> {
-    let (begun, places) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(Vec::with_capacity(count))));
+    let begun = Arc::new(AtomicUsize::new(0));
+    let places = Arc::new(Mutex::new(Vec::with_capacity(count)));
     let path = format!("/v1/locks/{lock}/claims");
     let mut builders = JoinSet::new();
     for builder in 0..BUILDERS {
-        let (rest, path) = (rest[builder % rest.len()].clone(), path.clone());
-        let (begun, places) = (Arc::clone(&begun), Arc::clone(&places));
+        let rest = rest[builder % rest.len()].clone();
+        let path = path.clone();
+        let begun = Arc::clone(&begun);
+        let places = Arc::clone(&places);
         builders.spawn(async move {
             while begun.fetch_add(1, Ordering::Relaxed) < count {
-                let answer = rest.call(Method::POST, &path, Bytes::from_static(PLACE.as_bytes())).await?;
+                let answer = rest
+                    .call(Method::POST, &path, Bytes::from_static(PLACE.as_bytes()))
+                    .await?;
                 if !matches!(answer.0, StatusCode::CREATED | StatusCode::ACCEPTED) {
                     return Err(unexpected("POST of a claim", &answer));
                 }
@@ -166,25 +217,32 @@ async fn line_up(rest: &[RestStreams], lock: &str, count: usize) -> Result<Vec<P
             Ok(())
         });
     }
-    builders.join_all().await.into_iter().collect::<Result<(), Failure>>()?;
+    builders
+        .join_all()
+        .await
+        .into_iter()
+        .collect::<Result<(), Failure>>()?;
     let mut places = std::mem::take(&mut *places.lock());
     places.sort_unstable_by_key(|place| place.position);
     Ok(places)
 }
 
-/// Releases the claims of a queue one after the other. Measures each time until the next claim, whose client waits for it, holds the lock.
+/// Releases the claims of a queue one after the other. Measures each time until the next claim,
+/// whose client waits for it, holds the lock.
 async fn hand_offs(rest: &[RestStreams], lock: &str, line: &[Place]) -> Result<Latencies, Failure> {
     let latencies = Latencies::new();
     let claim = |place: &Place| format!("/v1/locks/{lock}/claims/{}", place.session);
     for pair in line.windows(2).take(HAND_OFFS) {
-        let (held, waits) = (claim(&pair[0]), format!("{}?wait=10s", claim(&pair[1])));
+        let held = claim(&pair[0]);
+        let waits = format!("{}?wait=10s", claim(&pair[1]));
         let begun = Instant::now();
         let (released, granted) = tokio::join!(
             rest[0].call(Method::DELETE, &held, Bytes::new()),
             rest[1 % rest.len()].call(Method::GET, &waits, Bytes::new()),
         );
         latencies.record(begun.elapsed());
-        let (released, granted) = (released?, granted?);
+        let released = released?;
+        let granted = granted?;
         if !released.0.is_success() {
             return Err(unexpected("DELETE of a claim", &released));
         }

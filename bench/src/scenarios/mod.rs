@@ -1,4 +1,5 @@
-//! Scenarios: the list with their names and descriptions, and the settings that all of them share. Related scenarios are in one module.
+//! Scenarios: the list with their names and descriptions, and the settings that all of them share.
+//! Related scenarios are in one module.
 
 mod auth;
 mod bulk;
@@ -31,7 +32,8 @@ use crate::servers::{Server, ServerKind};
 pub(crate) struct Plan {
     /// Times of the warm-up and of the measured window.
     pub(crate) window: Window,
-    /// Number of HTTP/2 connections that the clients of a scenario share. At most one for each client.
+    /// Number of HTTP/2 connections that the clients of a scenario share. At most one for each
+    /// client.
     pub(crate) connections: usize,
     /// Keys of all scenarios except the bulk one.
     pub(crate) keys: KeySpace,
@@ -132,10 +134,22 @@ impl Scenario {
         Self::Put { clients: 1 },
         Self::Put { clients: 64 },
         Self::Put { clients: 256 },
-        Self::Get { clients: 1, consistency: Consistency::Linearizable },
-        Self::Get { clients: 64, consistency: Consistency::Linearizable },
-        Self::Get { clients: 256, consistency: Consistency::Linearizable },
-        Self::Get { clients: 64, consistency: Consistency::Serializable },
+        Self::Get {
+            clients: 1,
+            consistency: Consistency::Linearizable,
+        },
+        Self::Get {
+            clients: 64,
+            consistency: Consistency::Linearizable,
+        },
+        Self::Get {
+            clients: 256,
+            consistency: Consistency::Linearizable,
+        },
+        Self::Get {
+            clients: 64,
+            consistency: Consistency::Serializable,
+        },
         Self::Range,
         Self::Mixed,
         Self::CompareAndSet,
@@ -166,8 +180,14 @@ impl Scenario {
         match self {
             Self::Idle => "no requests: memory",
             Self::Put { .. } => "single puts of 256 B to random keys",
-            Self::Get { consistency: Consistency::Linearizable, .. } => "linearizable gets of random keys",
-            Self::Get { consistency: Consistency::Serializable, .. } => "serializable gets of random keys",
+            Self::Get {
+                consistency: Consistency::Linearizable,
+                ..
+            } => "linearizable gets of random keys",
+            Self::Get {
+                consistency: Consistency::Serializable,
+                ..
+            } => "serializable gets of random keys",
             Self::Range => "linearizable ranges of 100 keys, 64 clients",
             Self::Mixed => "80 % linearizable gets, 20 % puts, 64 clients",
             Self::CompareAndSet => "compare mod_revision and put, a key per client, 64 clients",
@@ -176,18 +196,32 @@ impl Scenario {
             Self::OwnLock(LockApi::Native) => {
                 "lock and unlock, a lock per client, 64 clients; etcd over v3lock, Quorate over REST"
             }
-            Self::OwnLock(LockApi::Grpc) => "lock and unlock, a lock per client, 64 clients, over the v3lock RPC",
-            Self::HotLock(LockApi::Native) => "one lock, 16 contenders; etcd over v3lock, Quorate over REST",
+            Self::OwnLock(LockApi::Grpc) => {
+                "lock and unlock, a lock per client, 64 clients, over the v3lock RPC"
+            }
+            Self::HotLock(LockApi::Native) => {
+                "one lock, 16 contenders; etcd over v3lock, Quorate over REST"
+            }
             Self::HotLock(LockApi::Grpc) => "one lock, 16 contenders, over the v3lock RPC",
             Self::WatchFanOut => "1,000 watchers of one key",
             Self::WatcherMemory => "10,000 watchers of a key each",
-            Self::Auth => "80 % gets, 20 % puts, 64 clients, by a user with a role, against the same without users",
-            Self::Overload => "puts of 2,560 clients against those of 256, while leases are kept alive",
-            Self::Waiters => "100,000 sessions in the line of one lock: memory, and what a hand-off takes",
-            Self::Sessions => "50,000 sessions on streams: memory, and that their keepalives keep them",
+            Self::Auth => {
+                "80 % gets, 20 % puts, 64 clients, by a user with a role, against the same without users"
+            }
+            Self::Overload => {
+                "puts of 2,560 clients against those of 256, while leases are kept alive"
+            }
+            Self::Waiters => {
+                "100,000 sessions in the line of one lock: memory, and what a hand-off takes"
+            }
+            Self::Sessions => {
+                "50,000 sessions on streams: memory, and that their keepalives keep them"
+            }
             Self::ConfigFanOut => "10,000 clients follow a configuration over server-sent events",
             Self::Bulk => "many keys of 256 B: load, memory, restart",
-            Self::HolderKilled => "kill -9 of a process that holds a lock until the next client holds it",
+            Self::HolderKilled => {
+                "kill -9 of a process that holds a lock until the next client holds it"
+            }
             Self::LeaderEnds(Outage::Killed, RequestKind::Put) => {
                 "kill -9 of the leader until the next put is answered"
             }
@@ -200,16 +234,22 @@ impl Scenario {
             Self::LeaderEnds(Outage::Stopped, RequestKind::Lock) => {
                 "SIGTERM of the leader: the longest time without a granted lock"
             }
-            Self::MemberJoins => "a member joins a cluster with many keys: the longest time without an answered put",
+            Self::MemberJoins => {
+                "a member joins a cluster with many keys: the longest time without an answered put"
+            }
         }
     }
 
-    /// Whether the scenario can run with a server. The floor only has puts and ranges, and Redis only takes part with its locks.
+    /// Whether the scenario can run with a server. The floor only has puts and ranges, and Redis
+    /// only takes part with its locks.
     pub(crate) fn suits(self, server: ServerKind) -> bool {
         match server {
             ServerKind::Etcd | ServerKind::Quorate => true,
             ServerKind::Redis => self == Self::HolderKilled,
-            ServerKind::Floor(..) => matches!(self, Self::Put { .. } | Self::Get { .. } | Self::Range | Self::Mixed),
+            ServerKind::Floor(..) => matches!(
+                self,
+                Self::Put { .. } | Self::Get { .. } | Self::Range | Self::Mixed
+            ),
         }
     }
 
@@ -226,7 +266,10 @@ impl Scenario {
         match self {
             Self::Idle => idle::run(server).await,
             Self::Put { clients } => kv::put(server, plan, clients).await,
-            Self::Get { clients, consistency } => kv::get(server, plan, clients, consistency).await,
+            Self::Get {
+                clients,
+                consistency,
+            } => kv::get(server, plan, clients, consistency).await,
             Self::Range => kv::range(server, plan).await,
             Self::Mixed => kv::mixed(server, plan).await,
             Self::CompareAndSet => txn::compare_and_set(server, plan).await,
@@ -254,8 +297,14 @@ impl fmt::Display for Scenario {
         match self {
             Self::Idle => formatter.write_str("idle"),
             Self::Put { clients } => write!(formatter, "put-{clients}"),
-            Self::Get { clients, consistency: Consistency::Linearizable } => write!(formatter, "get-{clients}"),
-            Self::Get { clients, consistency: Consistency::Serializable } => {
+            Self::Get {
+                clients,
+                consistency: Consistency::Linearizable,
+            } => write!(formatter, "get-{clients}"),
+            Self::Get {
+                clients,
+                consistency: Consistency::Serializable,
+            } => {
                 write!(formatter, "get-serializable-{clients}")
             }
             Self::Range => formatter.write_str("range-100"),
@@ -277,8 +326,20 @@ impl fmt::Display for Scenario {
             Self::Bulk => formatter.write_str("keys-1m"),
             Self::HolderKilled => formatter.write_str("holder-killed"),
             Self::LeaderEnds(outage, kind) => {
-                let ended = if *outage == Outage::Killed { "killed" } else { "stopped" };
-                write!(formatter, "leader-{ended}{}", if *kind == RequestKind::Lock { "-lock" } else { "" })
+                let ended = if *outage == Outage::Killed {
+                    "killed"
+                } else {
+                    "stopped"
+                };
+                write!(
+                    formatter,
+                    "leader-{ended}{}",
+                    if *kind == RequestKind::Lock {
+                        "-lock"
+                    } else {
+                        ""
+                    }
+                )
             }
             Self::MemberJoins => formatter.write_str("member-joins"),
         }

@@ -1,7 +1,8 @@
 //! Outages: the time without an answered request while a member fails, stops or joins.
 //!
-//! A few clients send requests with pauses, so that they do not saturate the machine. A client repeats a request at the next member until one
-//! answers. So the scenario measures the cluster, and not a client that waits for the wrong member.
+//! A few clients send requests with pauses, so that they do not saturate the machine. A client
+//! repeats a request at the next member until one answers. So the scenario measures the cluster,
+//! and not a client that waits for the wrong member.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,7 +22,8 @@ use crate::load::Latencies;
 use crate::sample::{Failure, Metric, Sample};
 use crate::servers::Server;
 
-/// Number of clients. There are so many that one of them sends a request every few milliseconds, also while a member does not answer.
+/// Number of clients. There are so many that one of them sends a request every few milliseconds,
+/// also while a member does not answer.
 const CLIENTS: usize = 16;
 /// Pause of a client between two requests.
 const PAUSE: Duration = Duration::from_millis(3);
@@ -31,8 +33,9 @@ const PATIENCE: Duration = Duration::from_millis(150);
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
 /// Pause between two outages, in which the cluster recovers.
 const REST: Duration = Duration::from_secs(1);
-/// Time in which the clients write before a member joins. It is about as long as the join. In this time, the disk finishes its work from the load of
-/// the keys, and the longest gap shows the effect of the disk alone.
+/// Time in which the clients write before a member joins. It is about as long as the join. In this
+/// time, the disk finishes its work from the load of the keys, and the longest gap shows the effect
+/// of the disk alone.
 const BEFORE_JOINING: Duration = Duration::from_secs(15);
 /// Number of keys that the clients write.
 const KEYS: usize = 1_000;
@@ -85,11 +88,15 @@ pub(super) async fn leader(
     let mut sample = clients.finish().await;
     sample.set(Metric::P50, gaps.micros_at(0.5));
     sample.set(Metric::P99, gaps.micros_at(0.99));
-    sample.note = Some(format!("times without an answer, of {} outages", plan.outages));
+    sample.note = Some(format!(
+        "times without an answer, of {} outages",
+        plan.outages
+    ));
     Ok(sample)
 }
 
-/// Loads the bulk keys, adds a member, and measures the longest time without an answered put, both before and during the join.
+/// Loads the bulk keys, adds a member, and measures the longest time without an answered put, both
+/// before and during the join.
 pub(super) async fn join(server: &mut Server, plan: &Plan) -> Result<Sample, Failure> {
     let keys = KeySpace::new(plan.bulk_keys, plan.seed);
     preload::load(server, plan, &keys).await?;
@@ -108,7 +115,8 @@ pub(super) async fn join(server: &mut Server, plan: &Plan) -> Result<Sample, Fai
     sample.set(Metric::WriteGap, gap.as_secs_f64() * 1e6);
     sample.set(Metric::JoinTime, joined.as_secs_f64());
     sample.set(Metric::PeakRss, usage.peak_rss_kib as f64);
-    let (at, before) = (at.duration_since(begun).as_secs_f64(), gap_before.as_secs_f64() * 1e3);
+    let at = at.duration_since(begun).as_secs_f64();
+    let before = gap_before.as_secs_f64() * 1e3;
     sample.note = Some(format!(
         "{} keys; memory of all members together; gap after {at:.2} s; {before:.0} ms at most in the {} s before",
         keys.count(),
@@ -130,8 +138,14 @@ impl Shared {
     /// Returns the time of the first answer to an attempt that was sent after `since`.
     fn first_after(&self, since: Instant) -> Option<Instant> {
         let answers = self.answers.lock();
-        let after = answers.iter().rev().take_while(|(_, answered)| *answered >= since);
-        after.filter(|(sent, _)| *sent >= since).map(|(_, answered)| *answered).min()
+        let after = answers
+            .iter()
+            .rev()
+            .take_while(|(_, answered)| *answered >= since);
+        after
+            .filter(|(sent, _)| *sent >= since)
+            .map(|(_, answered)| *answered)
+            .min()
     }
 }
 
@@ -143,15 +157,24 @@ struct Clients {
 
 impl Clients {
     async fn start(server: &Server, plan: &Plan, kind: RequestKind) -> Result<Self, Failure> {
-        let (shared, mut tasks) = (Arc::<Shared>::default(), JoinSet::new());
-        let (keys, connections) = (KeySpace::new(KEYS, plan.seed), plan.connect(server, CLIENTS).await?);
+        let shared = Arc::<Shared>::default();
+        let mut tasks = JoinSet::new();
+        let keys = KeySpace::new(KEYS, plan.seed);
+        let connections = plan.connect(server, CLIENTS).await?;
         for number in 0..CLIENTS {
-            let client = Client { addresses: server.all_addresses(), at: number, connections: None };
+            let client = Client {
+                addresses: server.all_addresses(),
+                at: number,
+                connections: None,
+            };
             let requests = match kind {
                 RequestKind::Put => Requests::Puts(keys.clone(), number),
                 RequestKind::Lock => {
                     let lease = lease::grant_one(&connections, number, lease::TTL_S).await?;
-                    Requests::Lock(LockRequest { name: format!("outage-{number}").into(), lease })
+                    Requests::Lock(LockRequest {
+                        name: format!("outage-{number}").into(),
+                        lease,
+                    })
                 }
             };
             tasks.spawn(run(client, requests, Arc::clone(&shared)));
@@ -177,17 +200,29 @@ impl Clients {
     /// Returns the longest time between two answers from `since` until now, and its beginning.
     fn longest_gap(&self, since: Instant) -> (Duration, Instant) {
         let answers = self.shared.answers.lock();
-        let mut times: Vec<Instant> = answers.iter().map(|(_, answered)| *answered).filter(|at| *at >= since).collect();
+        let mut times: Vec<Instant> = answers
+            .iter()
+            .map(|(_, answered)| *answered)
+            .filter(|at| *at >= since)
+            .collect();
         times.extend([since, Instant::now()]);
         times.sort_unstable();
-        times.windows(2).map(|pair| (pair[1] - pair[0], pair[0])).max().unwrap_or((Duration::ZERO, since))
+        times
+            .windows(2)
+            .map(|pair| (pair[1] - pair[0], pair[0]))
+            .max()
+            .unwrap_or((Duration::ZERO, since))
     }
 
-    /// Ends the clients. Returns a sample with the number of requests that failed in spite of their retries.
+    /// Ends the clients. Returns a sample with the number of requests that failed in spite of their
+    /// retries.
     async fn finish(mut self) -> Sample {
         self.tasks.shutdown().await;
         let mut sample = Sample::default();
-        sample.set(Metric::Errors, self.shared.failed.load(Ordering::Relaxed) as f64);
+        sample.set(
+            Metric::Errors,
+            self.shared.failed.load(Ordering::Relaxed) as f64,
+        );
         sample
     }
 }
@@ -212,7 +247,11 @@ impl Requests {
             Self::Puts(keys, number) => {
                 let at = *number % KEYS;
                 *number += CLIENTS;
-                Request::Put(PutRequest { key: keys.key(at), value: keys.value(at), ..PutRequest::default() })
+                Request::Put(PutRequest {
+                    key: keys.key(at),
+                    value: keys.value(at),
+                    ..PutRequest::default()
+                })
             }
             Self::Lock(lock) => Request::Lock(lock.clone()),
         }
@@ -233,7 +272,9 @@ impl Client {
         let attempt = async {
             let connections = match self.connections.take() {
                 Some(connections) => connections,
-                None => Connections::open(&[self.addresses[self.at % self.addresses.len()]], 1).await?,
+                None => {
+                    Connections::open(&[self.addresses[self.at % self.addresses.len()]], 1).await?
+                }
             };
             match request {
                 Request::Put(put) => drop(connections.kv(0).put(put).await?),
@@ -246,7 +287,9 @@ impl Client {
             self.connections = Some(connections);
             Ok(())
         };
-        let answered = timeout(PATIENCE, attempt).await.unwrap_or_else(|_| Err(Failure::broken("no answer")));
+        let answered = timeout(PATIENCE, attempt)
+            .await
+            .unwrap_or_else(|_| Err(Failure::broken("no answer")));
         if answered.is_err() {
             self.at += 1;
         }

@@ -1,5 +1,5 @@
-//! Overload: ten times more clients than needed to saturate the server. Measures the remaining throughput, and checks that the leader and all leases
-//! survive.
+//! Overload: ten times more clients than needed to saturate the server. Measures the remaining
+//! throughput, and checks that the leader and all leases survive.
 
 use std::time::Duration;
 
@@ -21,7 +21,8 @@ const CLIENTS: usize = 256;
 const FACTOR: usize = 10;
 /// Number of leases that other clients keep alive during the load.
 const LEASES: usize = 100;
-/// TTL of these leases in seconds, and the pause between two keepalives. As in common clients, the pause is a third of the TTL.
+/// TTL of these leases in seconds, and the pause between two keepalives. As in common clients, the
+/// pause is a third of the TTL.
 const TTL_S: i64 = 6;
 const KEEP_ALIVE_PAUSE: Duration = Duration::from_secs(2);
 
@@ -60,5 +61,10 @@ async fn keep(mut keeper: Keeper) -> Failure {
 }
 
 async fn term(connections: &Connections) -> Result<u64, Failure> {
-    Ok(connections.maintenance(0).status(StatusRequest {}).await?.into_inner().raft_term)
+    Ok(connections
+        .maintenance(0)
+        .status(StatusRequest {})
+        .await?
+        .into_inner()
+        .raft_term)
 }

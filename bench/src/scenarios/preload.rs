@@ -1,7 +1,8 @@
 //! Loads keys into a server, for scenarios that need existing keys.
 //!
-//! Many clients load them with single puts and not with large transactions. A transaction of 100 puts is one log entry of 30 KB, and etcd keeps
-//! thousands of entries in memory. So transactions would make etcd's memory larger than usual.
+//! Many clients load them with single puts and not with large transactions. A transaction of 100
+//! puts is one log entry of 30 KB, and etcd keeps thousands of entries in memory. So transactions
+//! would make etcd's memory larger than usual.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,15 +30,23 @@ pub(super) async fn load(server: &Server, plan: &Plan, keys: &KeySpace) -> Resul
     let next = Arc::new(AtomicUsize::new(0));
     let mut clients = JoinSet::new();
     for client in 0..CLIENTS {
-        let (mut kv, keys, next) = (connections.kv(client), keys.clone(), Arc::clone(&next));
+        let mut kv = connections.kv(client);
+        let keys = keys.clone();
+        let next = Arc::clone(&next);
         clients.spawn(async move {
             loop {
                 let number = next.fetch_add(1, Ordering::Relaxed);
                 if number >= keys.count() {
                     return Ok::<(), Failure>(());
                 }
-                let (key, value) = (keys.key(number), keys.value(number));
-                kv.put(PutRequest { key, value, ..PutRequest::default() }).await?;
+                let key = keys.key(number);
+                let value = keys.value(number);
+                kv.put(PutRequest {
+                    key,
+                    value,
+                    ..PutRequest::default()
+                })
+                .await?;
             }
         });
     }

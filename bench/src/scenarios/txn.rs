@@ -24,11 +24,22 @@ pub(super) async fn compare_and_set(server: &Server, plan: &Plan) -> Result<Samp
     for number in 0..CLIENTS {
         let mut kv = connections.kv(number);
         let key = Bytes::from(format!("cas/{number}"));
-        let put = PutRequest { key: key.clone(), ..PutRequest::default() };
+        let put = PutRequest {
+            key: key.clone(),
+            ..PutRequest::default()
+        };
         let header = kv.put(put).await?.into_inner().header.unwrap_or_default();
-        clients.push(Client { kv, key, revision: header.revision, keys: plan.keys.clone(), turn: number });
+        clients.push(Client {
+            kv,
+            key,
+            revision: header.revision,
+            keys: plan.keys.clone(),
+            turn: number,
+        });
     }
-    Ok(drive(clients, || server.usage(), plan.window).await?.plain_sample())
+    Ok(drive(clients, || server.usage(), plan.window)
+        .await?
+        .plain_sample())
 }
 
 struct Client {
@@ -48,10 +59,16 @@ impl Client {
             target_union: Some(TargetUnion::ModRevision(self.revision)),
             ..Compare::default()
         };
-        let put = PutRequest { key: self.key.clone(), value: self.keys.value(self.turn), ..PutRequest::default() };
+        let put = PutRequest {
+            key: self.key.clone(),
+            value: self.keys.value(self.turn),
+            ..PutRequest::default()
+        };
         TxnRequest {
             compare: vec![unchanged],
-            success: vec![RequestOp { request: Some(Request::RequestPut(put)) }],
+            success: vec![RequestOp {
+                request: Some(Request::RequestPut(put)),
+            }],
             failure: vec![],
         }
     }

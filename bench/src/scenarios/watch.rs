@@ -1,7 +1,8 @@
 //! Watches: the delivery of an event to 1,000 watchers, and the memory of 10,000 watchers.
 //!
-//! One writer puts a value that contains the time, waits until all watchers of the key have received it, and puts the next one. So no queue grows,
-//! and the latency is that of the server and not of a backlog.
+//! One writer puts a value that contains the time, waits until all watchers of the key have
+//! received it, and puts the next one. So no queue grows, and the latency is that of the server and
+//! not of a backlog.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -51,17 +52,35 @@ pub(super) async fn fan_out(server: &Server, plan: &Plan) -> Result<Sample, Fail
 pub(super) async fn memory(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
     let keys = KeySpace::new(WATCHERS, plan.seed);
     let connections = plan.connect(server, STREAMS).await?;
-    connections.kv(0).put(PutRequest { key: "before".into(), ..PutRequest::default() }).await?;
+    connections
+        .kv(0)
+        .put(PutRequest {
+            key: "before".into(),
+            ..PutRequest::default()
+        })
+        .await?;
     tokio::time::sleep(SETTLE).await;
     let before = server.usage()?;
-    let watchers = Watchers::create(&connections, (0..WATCHERS).map(|number| keys.key(number)).collect()).await?;
+    let watchers = Watchers::create(
+        &connections,
+        (0..WATCHERS).map(|number| keys.key(number)).collect(),
+    )
+    .await?;
     tokio::time::sleep(SETTLE).await;
     let after = server.usage()?;
 
-    let load = drive(vec![Writer::new(&connections, keys, &watchers, 1)], || server.usage(), plan.window).await?;
+    let load = drive(
+        vec![Writer::new(&connections, keys, &watchers, 1)],
+        || server.usage(),
+        plan.window,
+    )
+    .await?;
     let mut sample = load.sample(1.0, &watchers.deliveries.latencies);
     let growth_kib = after.rss_kib.saturating_sub(before.rss_kib);
-    sample.set(Metric::BytesEach, growth_kib as f64 * 1_024.0 / WATCHERS as f64);
+    sample.set(
+        Metric::BytesEach,
+        growth_kib as f64 * 1_024.0 / WATCHERS as f64,
+    );
     Ok(sample)
 }
 
@@ -84,14 +103,20 @@ struct Watchers {
 impl Watchers {
     /// Creates a watcher for each of `keys`, and waits until the server has confirmed all of them.
     async fn create(connections: &Connections, keys: Vec<Bytes>) -> Result<Self, Failure> {
-        let deliveries =
-            Deliveries { epoch: Instant::now(), latencies: Latencies::new(), delivered: Arc::new(Semaphore::new(0)) };
+        let deliveries = Deliveries {
+            epoch: Instant::now(),
+            latencies: Latencies::new(),
+            delivered: Arc::new(Semaphore::new(0)),
+        };
         let mut readers = JoinSet::new();
         for (stream, keys) in keys.chunks(keys.len().div_ceil(STREAMS)).enumerate() {
             let (requests, responses) = open_stream(connections, stream, keys.to_vec()).await?;
             readers.spawn(read_events(requests, responses, deliveries.clone()));
         }
-        Ok(Self { deliveries, _readers: readers })
+        Ok(Self {
+            deliveries,
+            _readers: readers,
+        })
     }
 }
 
@@ -105,32 +130,55 @@ async fn open_stream(
 ) -> Result<(Requests, Streaming<WatchResponse>), Failure> {
     let count = keys.len();
     let (requests, outgoing) = mpsc::channel(CREATES_IN_FLIGHT);
-    // Sends requests while answers are read. Otherwise both sides could wait for each other with full buffers.
+    // Sends requests while answers are read. Otherwise both sides could wait for each other with
+    // full buffers.
     let feeder = tokio::spawn(async move {
         for key in keys {
-            let create = WatchCreateRequest { key, ..WatchCreateRequest::default() };
-            let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+            let create = WatchCreateRequest {
+                key,
+                ..WatchCreateRequest::default()
+            };
+            let request = WatchRequest {
+                request_union: Some(RequestUnion::CreateRequest(create)),
+            };
             if requests.send(request).await.is_err() {
                 break;
             }
         }
         requests
     });
-    let mut responses = connections.watch(stream).watch(ReceiverStream::new(outgoing)).await?.into_inner();
+    let mut responses = connections
+        .watch(stream)
+        .watch(ReceiverStream::new(outgoing))
+        .await?
+        .into_inner();
     let mut created = 0;
     while created < count {
-        let response = responses.message().await?.ok_or_else(|| Failure::broken("a watch stream ended"))?;
+        let response = responses
+            .message()
+            .await?
+            .ok_or_else(|| Failure::broken("a watch stream ended"))?;
         if response.canceled {
-            return Err(Failure::broken(format!("a watcher was cancelled: {}", response.cancel_reason)));
+            return Err(Failure::broken(format!(
+                "a watcher was cancelled: {}",
+                response.cancel_reason
+            )));
         }
         created += usize::from(response.created);
     }
-    let requests = feeder.await.map_err(|error| Failure::broken(error.to_string()))?;
+    let requests = feeder
+        .await
+        .map_err(|error| Failure::broken(error.to_string()))?;
     Ok((requests, responses))
 }
 
-/// Counts and times events until the stream ends. Keeps `_requests`, because the stream closes when it is dropped.
-async fn read_events(_requests: Requests, mut responses: Streaming<WatchResponse>, deliveries: Deliveries) {
+/// Counts and times events until the stream ends. Keeps `_requests`, because the stream closes when
+/// it is dropped.
+async fn read_events(
+    _requests: Requests,
+    mut responses: Streaming<WatchResponse>,
+    deliveries: Deliveries,
+) {
     while let Ok(Some(response)) = responses.message().await {
         if response.canceled {
             break;
@@ -138,7 +186,9 @@ async fn read_events(_requests: Requests, mut responses: Streaming<WatchResponse
         let now = deliveries.epoch.elapsed();
         let values = response.events.iter().filter_map(|event| event.kv.as_ref());
         for stamp in values.filter_map(|kv| kv.value.first_chunk::<STAMP_BYTES>()) {
-            deliveries.latencies.record(now.saturating_sub(Duration::from_nanos(u64::from_be_bytes(*stamp))));
+            deliveries
+                .latencies
+                .record(now.saturating_sub(Duration::from_nanos(u64::from_be_bytes(*stamp))));
         }
         deliveries.delivered.add_permits(response.events.len());
     }
@@ -155,9 +205,22 @@ struct Writer {
 }
 
 impl Writer {
-    fn new(connections: &Connections, keys: KeySpace, watchers: &Watchers, watchers_per_key: usize) -> Self {
-        let (kv, picker, deliveries) = (connections.kv(0), keys.picker(0), watchers.deliveries.clone());
-        Self { kv, keys, picker, deliveries, watchers_per_key }
+    fn new(
+        connections: &Connections,
+        keys: KeySpace,
+        watchers: &Watchers,
+        watchers_per_key: usize,
+    ) -> Self {
+        let kv = connections.kv(0);
+        let picker = keys.picker(0);
+        let deliveries = watchers.deliveries.clone();
+        Self {
+            kv,
+            keys,
+            picker,
+            deliveries,
+            watchers_per_key,
+        }
     }
 }
 
@@ -167,16 +230,29 @@ impl Operation for Writer {
         let mut value = BytesMut::from(self.keys.value(number).as_ref());
         let stamp = u64::try_from(self.deliveries.epoch.elapsed().as_nanos()).unwrap_or(u64::MAX);
         value[..STAMP_BYTES].copy_from_slice(&stamp.to_be_bytes());
-        self.kv.put(PutRequest { key: self.keys.key(number), value: value.freeze(), ..PutRequest::default() }).await?;
+        self.kv
+            .put(PutRequest {
+                key: self.keys.key(number),
+                value: value.freeze(),
+                ..PutRequest::default()
+            })
+            .await?;
 
         let watchers = u32::try_from(self.watchers_per_key).unwrap_or(u32::MAX);
-        match tokio::time::timeout(DELIVERY_LIMIT, self.deliveries.delivered.acquire_many(watchers)).await {
+        match tokio::time::timeout(
+            DELIVERY_LIMIT,
+            self.deliveries.delivered.acquire_many(watchers),
+        )
+        .await
+        {
             Ok(Ok(permits)) => {
                 permits.forget();
                 Ok(())
             }
             Ok(Err(_)) => Err(Failure::broken("a watch stream ended")),
-            Err(_) => Err(Failure::broken(format!("an event is missing after {DELIVERY_LIMIT:?}"))),
+            Err(_) => Err(Failure::broken(format!(
+                "an event is missing after {DELIVERY_LIMIT:?}"
+            ))),
         }
     }
 }

@@ -17,8 +17,13 @@ impl Server {
         let begun = Instant::now();
         while begun.elapsed() < START_LIMIT {
             for member in 0..self.addresses.len() {
-                let Ok(status) = self.status(member).await else { continue };
-                if status.header.is_some_and(|header| header.member_id == status.leader) {
+                let Ok(status) = self.status(member).await else {
+                    continue;
+                };
+                if status
+                    .header
+                    .is_some_and(|header| header.member_id == status.leader)
+                {
                     return Ok(member);
                 }
             }
@@ -52,7 +57,8 @@ impl Server {
         self.answers().await
     }
 
-    /// Adds a learner, starts it, and waits until it has applied all entries that the leader had applied before.
+    /// Adds a learner, starts it, and waits until it has applied all entries that the leader had
+    /// applied before.
     ///
     /// # Errors
     /// The cluster refuses the member, or the member does not catch up in time.
@@ -62,13 +68,23 @@ impl Server {
         let addresses = free_addresses()?;
         let peer_ur_ls = vec![format!("http://{}", addresses.peer)];
         let connections = Connections::open(&[self.addresses[leader].client], 1).await?;
-        connections.cluster(0).member_add(MemberAddRequest { peer_ur_ls, is_learner: true }).await?;
+        connections
+            .cluster(0)
+            .member_add(MemberAddRequest {
+                peer_ur_ls,
+                is_learner: true,
+            })
+            .await?;
         self.addresses.push(addresses);
         let member = self.addresses.len() - 1;
         self.children.push(self.spawn(member, "existing")?);
         let begun = Instant::now();
         while begun.elapsed() < START_LIMIT {
-            if self.status(member).await.is_ok_and(|status| status.raft_applied_index >= goal) {
+            if self
+                .status(member)
+                .await
+                .is_ok_and(|status| status.raft_applied_index >= goal)
+            {
                 return Ok(());
             }
             tokio::time::sleep(JOIN_PAUSE).await;
@@ -80,11 +96,18 @@ impl Server {
     async fn status(&self, member: usize) -> Result<StatusResponse, Failure> {
         let asked = async {
             let connections = Connections::open(&[self.addresses[member].client], 1).await?;
-            Ok(connections.maintenance(0).status(StatusRequest {}).await?.into_inner())
+            Ok(connections
+                .maintenance(0)
+                .status(StatusRequest {})
+                .await?
+                .into_inner())
         };
-        tokio::time::timeout(PROBE_LIMIT, asked).await.unwrap_or_else(|_| Err(Failure::broken("no answer")))
+        tokio::time::timeout(PROBE_LIMIT, asked)
+            .await
+            .unwrap_or_else(|_| Err(Failure::broken("no answer")))
     }
 }
 
-/// Pause between two requests for the status of a joining member. It is long, so that these requests do not disturb the measurement.
+/// Pause between two requests for the status of a joining member. It is long, so that these
+/// requests do not disturb the measurement.
 const JOIN_PAUSE: Duration = Duration::from_millis(50);

@@ -1,8 +1,10 @@
-//! Stands in for the crate `base2histogram`, in which openraft counts sizes of batches: it has the same names and keeps nothing.
+//! Stands in for the crate `base2histogram`, in which openraft counts sizes of batches: it has the
+//! same names and keeps nothing.
 //!
-//! Openraft shows these figures only with its feature `runtime-stats`, which Quorate does not use. The original crate builds 32 MB of tables
-//! at its first use and holds them for the life of the process. With that feature openraft does not compile against this crate: then remove
-//! it from `[patch.crates-io]`.
+//! Openraft shows these figures only with its feature `runtime-stats`, which Quorate does not use.
+//! The original crate builds 32 MB of tables at its first use and holds them for the life of the
+//! process. With that feature openraft does not compile against this crate: then remove it from
+//! `[patch.crates-io]`.
 
 use std::fmt;
 use std::marker::PhantomData;

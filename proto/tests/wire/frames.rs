@@ -1,25 +1,38 @@
-//! Tests of the encoding: messages against bytes that were written by hand, and the properties of decoded messages that
-//! other crates rely on.
+//! Tests of the encoding: messages against bytes that were written by hand, and the properties of
+//! decoded messages that other crates rely on.
 
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::range_request::SortOrder;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::{
-    Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, WatchCreateRequest, request_op,
+    Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, WatchCreateRequest,
+    request_op,
 };
 use proto::mvccpb::KeyValue;
 use proto::quoratepb::{AppendRequest, Entry, EntryKind, LogId};
 
 #[test]
 fn put_request_encodes_to_known_bytes() {
-    let request = PutRequest { key: "k".into(), value: "v".into(), lease: 5, prev_kv: true, ..PutRequest::default() };
-    assert_eq!(request.encode_to_vec(), b"\x0a\x01k\x12\x01v\x18\x05\x20\x01");
+    let request = PutRequest {
+        key: "k".into(),
+        value: "v".into(),
+        lease: 5,
+        prev_kv: true,
+        ..PutRequest::default()
+    };
+    assert_eq!(
+        request.encode_to_vec(),
+        b"\x0a\x01k\x12\x01v\x18\x05\x20\x01"
+    );
 }
 
 #[test]
 fn compare_range_end_is_field_64() {
-    let compare = Compare { range_end: "z".into(), ..Compare::default() };
+    let compare = Compare {
+        range_end: "z".into(),
+        ..Compare::default()
+    };
     assert_eq!(compare.encode_to_vec(), b"\x82\x04\x01z");
 }
 
@@ -36,7 +49,13 @@ fn filters_decode_packed_and_one_by_one() {
 fn unknown_fields_are_ignored() {
     // Field 500, a string, before the key.
     let request = RangeRequest::decode(&b"\xa2\x1f\x03new\x0a\x01k"[..]).expect("a valid frame");
-    assert_eq!(request, RangeRequest { key: "k".into(), ..RangeRequest::default() });
+    assert_eq!(
+        request,
+        RangeRequest {
+            key: "k".into(),
+            ..RangeRequest::default()
+        }
+    );
 }
 
 #[test]
@@ -48,13 +67,24 @@ fn unknown_enum_numbers_are_kept() {
 
 #[test]
 fn decoded_values_share_the_frame() {
-    let pair = KeyValue { key: "key".into(), value: vec![7; 4096].into(), ..KeyValue::default() };
-    let response = RangeResponse { kvs: vec![pair.clone(), pair], count: 2, ..RangeResponse::default() };
+    let pair = KeyValue {
+        key: "key".into(),
+        value: vec![7; 4096].into(),
+        ..KeyValue::default()
+    };
+    let response = RangeResponse {
+        kvs: vec![pair.clone(), pair],
+        count: 2,
+        ..RangeResponse::default()
+    };
     let frame = Bytes::from(response.encode_to_vec());
     let decoded = RangeResponse::decode(frame.clone()).expect("a valid frame");
     assert_eq!(decoded, response);
     for kv in &decoded.kvs {
-        assert!(is_slice_of(&kv.key, &frame) && is_slice_of(&kv.value, &frame), "a value was copied");
+        assert!(
+            is_slice_of(&kv.key, &frame) && is_slice_of(&kv.value, &frame),
+            "a value was copied"
+        );
     }
 }
 
@@ -63,17 +93,28 @@ fn deep_nesting_is_an_error() {
     let mut txn = TxnRequest::default();
     for _ in 0..100 {
         let request = Some(request_op::Request::RequestTxn(txn));
-        txn = TxnRequest { success: vec![RequestOp { request }], ..TxnRequest::default() };
+        txn = TxnRequest {
+            success: vec![RequestOp { request }],
+            ..TxnRequest::default()
+        };
     }
     assert!(TxnRequest::decode(Bytes::from(txn.encode_to_vec())).is_err());
 }
 
 #[test]
 fn first_log_entry_differs_from_none() {
-    let first = AppendRequest { prev_log_id: Some(LogId::default()), ..AppendRequest::default() };
+    let first = AppendRequest {
+        prev_log_id: Some(LogId::default()),
+        ..AppendRequest::default()
+    };
     let decoded = AppendRequest::decode(Bytes::from(first.encode_to_vec())).expect("a valid frame");
     assert_eq!(decoded, first);
-    assert_eq!(AppendRequest::decode(Bytes::new()).expect("a valid frame").prev_log_id, None);
+    assert_eq!(
+        AppendRequest::decode(Bytes::new())
+            .expect("a valid frame")
+            .prev_log_id,
+        None
+    );
 }
 
 #[test]
@@ -83,14 +124,21 @@ fn replicated_payloads_share_the_frame() {
         kind: EntryKind::Command.into(),
         payload: vec![9; 4096].into(),
     };
-    let request = AppendRequest { entries: vec![entry], ..AppendRequest::default() };
+    let request = AppendRequest {
+        entries: vec![entry],
+        ..AppendRequest::default()
+    };
     let frame = Bytes::from(request.encode_to_vec());
     let decoded = AppendRequest::decode(frame.clone()).expect("a valid frame");
     assert_eq!(decoded, request);
-    assert!(is_slice_of(&decoded.entries[0].payload, &frame), "a payload was copied");
+    assert!(
+        is_slice_of(&decoded.entries[0].payload, &frame),
+        "a payload was copied"
+    );
 }
 
 fn is_slice_of(part: &Bytes, whole: &Bytes) -> bool {
-    let (part, whole) = (part.as_ptr_range(), whole.as_ptr_range());
+    let part = part.as_ptr_range();
+    let whole = whole.as_ptr_range();
     whole.start <= part.start && part.end <= whole.end
 }

@@ -1,5 +1,5 @@
-//! Tests of the generated clients with the generated servers, in one process: names, paths, and both directions of
-//! unary and streaming calls.
+//! Tests of the generated clients with the generated servers, in one process: names, paths, and
+//! both directions of unary and streaming calls.
 
 use std::convert::Infallible;
 
@@ -39,7 +39,14 @@ fn servers_carry_the_service_names() {
 #[tokio::test]
 async fn unary_call_reaches_its_method() {
     let mut client = LockClient::new(at_path("/v3lockpb.Lock/Lock", LockServer::new(Echo)));
-    let response = client.lock(LockRequest { name: "name".into(), lease: 7 }).await.expect("an answer").into_inner();
+    let response = client
+        .lock(LockRequest {
+            name: "name".into(),
+            lease: 7,
+        })
+        .await
+        .expect("an answer")
+        .into_inner();
     assert_eq!(response.key, "name");
     assert_eq!(response.header, None);
 }
@@ -47,18 +54,34 @@ async fn unary_call_reaches_its_method() {
 #[tokio::test]
 async fn status_travels_back() {
     let mut client = LockClient::new(at_path("/v3lockpb.Lock/Unlock", LockServer::new(Echo)));
-    let status = client.unlock(UnlockRequest::default()).await.expect_err("the stub refuses");
-    assert_eq!((status.code(), status.message()), (Code::NotFound, "no such lock"));
+    let status = client
+        .unlock(UnlockRequest::default())
+        .await
+        .expect_err("the stub refuses");
+    assert_eq!(
+        (status.code(), status.message()),
+        (Code::NotFound, "no such lock")
+    );
 }
 
 #[tokio::test]
 async fn both_sides_of_a_watch_stream() {
     let mut client = WatchClient::new(at_path("/etcdserverpb.Watch/Watch", WatchServer::new(Echo)));
     let creates = [3, 1, 2].map(|watch_id| WatchRequest {
-        request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest { watch_id, ..Default::default() })),
+        request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest {
+            watch_id,
+            ..Default::default()
+        })),
     });
-    let responses = client.watch(tokio_stream::iter(creates)).await.expect("a stream").into_inner();
-    let ids: Vec<_> = responses.map(|response| response.expect("a response").watch_id).collect().await;
+    let responses = client
+        .watch(tokio_stream::iter(creates))
+        .await
+        .expect("a stream")
+        .into_inner();
+    let ids: Vec<_> = responses
+        .map(|response| response.expect("a response").watch_id)
+        .collect()
+        .await;
     assert_eq!(ids, [3, 1, 2]);
 }
 
@@ -68,7 +91,10 @@ struct Echo;
 #[tonic::async_trait]
 impl Lock for Echo {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
-        Ok(Response::new(LockResponse { header: None, key: request.into_inner().name }))
+        Ok(Response::new(LockResponse {
+            header: None,
+            key: request.into_inner().name,
+        }))
     }
 
     async fn unlock(&self, _: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {
@@ -80,13 +106,20 @@ impl Lock for Echo {
 impl Watch for Echo {
     type WatchStream = BoxStream<WatchResponse>;
 
-    async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Self::WatchStream>, Status> {
-        let responses = request.into_inner().map(|request| match request?.request_union {
-            Some(RequestUnion::CreateRequest(create)) => {
-                Ok(WatchResponse { watch_id: create.watch_id, created: true, ..WatchResponse::default() })
-            }
-            other => Err(Status::invalid_argument(format!("{other:?}"))),
-        });
+    async fn watch(
+        &self,
+        request: Request<Streaming<WatchRequest>>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        let responses = request
+            .into_inner()
+            .map(|request| match request?.request_union {
+                Some(RequestUnion::CreateRequest(create)) => Ok(WatchResponse {
+                    watch_id: create.watch_id,
+                    created: true,
+                    ..WatchResponse::default()
+                }),
+                other => Err(Status::invalid_argument(format!("{other:?}"))),
+            });
         Ok(Response::new(Box::pin(responses)))
     }
 }

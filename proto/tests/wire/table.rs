@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use prost::Message as _;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{
-    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorSet, MethodDescriptorProto,
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorSet,
+    MethodDescriptorProto,
 };
 
 const TABLE: &str = include_str!("../wire.txt");
@@ -16,16 +17,35 @@ fn public_wire_equals_the_table() {
     let compiled = facts(&descriptors());
     let missing: Vec<_> = expected.difference(&compiled).collect();
     let extra: Vec<_> = compiled.difference(&expected).collect();
-    assert!(missing.is_empty() && extra.is_empty(), "missing: {missing:#?}\nextra: {extra:#?}");
+    assert!(
+        missing.is_empty() && extra.is_empty(),
+        "missing: {missing:#?}\nextra: {extra:#?}"
+    );
 }
 
-/// The counts come from the reference protocol, not from the table. Without them, the test above would accept a truncated
-/// table with an equally truncated protocol.
+/// The counts come from the reference protocol, not from the table. Without them, the test above
+/// would accept a truncated table with an equally truncated protocol.
 #[test]
 fn table_is_whole() {
-    let count = |kind: &str| table_lines().filter(|line| line.split(' ').next() == Some(kind)).count();
-    assert_eq!([count("rpc"), count("message"), count("field"), count("value")], [49, 117, 261, 33]);
-    assert_eq!(table_lines().count(), table_lines().collect::<BTreeSet<_>>().len(), "a line occurs twice");
+    let count = |kind: &str| {
+        table_lines()
+            .filter(|line| line.split(' ').next() == Some(kind))
+            .count()
+    };
+    assert_eq!(
+        [
+            count("rpc"),
+            count("message"),
+            count("field"),
+            count("value")
+        ],
+        [49, 117, 261, 33]
+    );
+    assert_eq!(
+        table_lines().count(),
+        table_lines().collect::<BTreeSet<_>>().len(),
+        "a line occurs twice"
+    );
 }
 
 #[test]
@@ -36,13 +56,19 @@ fn descriptors_are_self_contained_proto3() {
         // Only proto3 packs repeated numbers and enums by default.
         assert_eq!(file.syntax(), "proto3", "{}", file.name());
         for import in &file.dependency {
-            assert!(names.contains(import.as_str()), "{} imports {import}, which reflection cannot serve", file.name());
+            assert!(
+                names.contains(import.as_str()),
+                "{} imports {import}, which reflection cannot serve",
+                file.name()
+            );
         }
     }
 }
 
 fn table_lines() -> impl Iterator<Item = &'static str> {
-    TABLE.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
+    TABLE
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
 fn descriptors() -> FileDescriptorSet {
@@ -69,10 +95,19 @@ fn facts(set: &FileDescriptorSet) -> BTreeSet<String> {
 }
 
 fn rpc(service_path: &str, method: &MethodDescriptorProto) -> String {
-    let side = |is_stream, name| format!("{}{}", if is_stream { "stream " } else { "" }, absolute(name));
+    let side = |is_stream, name| {
+        format!(
+            "{}{}",
+            if is_stream { "stream " } else { "" },
+            absolute(name)
+        )
+    };
     let request = side(method.client_streaming(), method.input_type());
     let response = side(method.server_streaming(), method.output_type());
-    format!("rpc {service_path}/{} ({request}) returns ({response})", method.name())
+    format!(
+        "rpc {service_path}/{} ({request}) returns ({response})",
+        method.name()
+    )
 }
 
 fn message_facts(scope: &str, message: &DescriptorProto, facts: &mut BTreeSet<String>) {
@@ -80,7 +115,9 @@ fn message_facts(scope: &str, message: &DescriptorProto, facts: &mut BTreeSet<St
     facts.insert(format!("message {name}"));
     for field in &message.field {
         let number = field.number();
-        let (field_name, kind, label) = (field.name(), kind(field), label(message, field));
+        let field_name = field.name();
+        let kind = kind(field);
+        let label = label(message, field);
         facts.insert(format!("field {name} {number} {field_name} {kind} {label}"));
     }
     for enumeration in &message.enum_type {
@@ -93,23 +130,34 @@ fn message_facts(scope: &str, message: &DescriptorProto, facts: &mut BTreeSet<St
 
 fn enum_facts(scope: &str, enumeration: &EnumDescriptorProto, facts: &mut BTreeSet<String>) {
     for value in &enumeration.value {
-        facts.insert(format!("value {scope}.{} {} {}", enumeration.name(), value.number(), value.name()));
+        facts.insert(format!(
+            "value {scope}.{} {} {}",
+            enumeration.name(),
+            value.number(),
+            value.name()
+        ));
     }
 }
 
 fn kind(field: &FieldDescriptorProto) -> String {
     match field.r#type() {
         Type::Message | Type::Enum => absolute(field.type_name()).to_owned(),
-        scalar => scalar.as_str_name().trim_start_matches("TYPE_").to_ascii_lowercase(),
+        scalar => scalar
+            .as_str_name()
+            .trim_start_matches("TYPE_")
+            .to_ascii_lowercase(),
     }
 }
 
-/// Returns the last column of a field. `optional` appears as a separate oneof in the descriptor, so the comparison
-/// detects it.
+/// Returns the last column of a field. `optional` appears as a separate oneof in the descriptor, so
+/// the comparison detects it.
 fn label(message: &DescriptorProto, field: &FieldDescriptorProto) -> String {
     match (field.label(), field.oneof_index) {
         (Label::Repeated, _) => "repeated".to_owned(),
-        (_, Some(group)) => format!("oneof:{}", message.oneof_decl[usize::try_from(group).expect("an index")].name()),
+        (_, Some(group)) => format!(
+            "oneof:{}",
+            message.oneof_decl[usize::try_from(group).expect("an index")].name()
+        ),
         (_, None) => "singular".to_owned(),
     }
 }

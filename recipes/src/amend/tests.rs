@@ -10,7 +10,11 @@ const RW: &str = "rw/";
 
 fn place(mode: char) -> Place {
     let prefix = RW.into();
-    if mode == 'w' { Place::Writer { prefix } } else { Place::Reader { prefix } }
+    if mode == 'w' {
+        Place::Writer { prefix }
+    } else {
+        Place::Reader { prefix }
+    }
 }
 
 fn record(id: i64) -> Bytes {
@@ -40,7 +44,11 @@ fn ask(ledger: &mut MemoryLedger, id: i64, mode: char) -> (Revision, ClaimStatus
 }
 
 fn amend(ledger: &mut MemoryLedger, id: i64, change: Amendment) -> AmendOutcome {
-    ledger.run(Amend { record: record(id), token: None, change })
+    ledger.run(Amend {
+        record: record(id),
+        token: None,
+        change,
+    })
 }
 
 fn down(ledger: &mut MemoryLedger, id: i64) -> AmendOutcome {
@@ -60,7 +68,11 @@ fn token(outcome: AmendOutcome) -> Revision {
 }
 
 fn leave(ledger: &mut MemoryLedger, id: i64) {
-    ledger.run(GiveUp { record: record(id), token: None, extent: GiveUpExtent::Whole });
+    ledger.run(GiveUp {
+        record: record(id),
+        token: None,
+        extent: GiveUpExtent::Whole,
+    });
 }
 
 #[test]
@@ -73,12 +85,24 @@ fn a_writer_that_lets_readers_in_keeps_place_and_token() {
     assert_eq!(token(down(&mut ledger, 1)), mine);
     assert_eq!(ask(&mut ledger, 2, 'r').1, ClaimStatus::Granted);
     assert_eq!(ask(&mut ledger, 3, 'w').1, ClaimStatus::Queued { ahead: 2 });
-    assert_eq!(ask(&mut ledger, 4, 'r').1, ClaimStatus::Queued { ahead: 3 }, "not past the next writer");
-    assert_eq!(ask(&mut ledger, 5, 'r').1, ClaimStatus::Queued { ahead: 4 }, "the key that admits readers is no place");
+    assert_eq!(
+        ask(&mut ledger, 4, 'r').1,
+        ClaimStatus::Queued { ahead: 3 },
+        "not past the next writer"
+    );
+    assert_eq!(
+        ask(&mut ledger, 5, 'r').1,
+        ClaimStatus::Queued { ahead: 4 },
+        "the key that admits readers is no place"
+    );
     let before = ledger.clone();
     assert_eq!(token(down(&mut ledger, 1)), mine);
     assert_eq!(ledger, before, "a repetition writes nothing");
-    assert_eq!(down(&mut ledger, 3), AmendOutcome::NotPossible, "a waiting writer admits no readers");
+    assert_eq!(
+        down(&mut ledger, 3),
+        AmendOutcome::NotPossible,
+        "a waiting writer admits no readers"
+    );
     leave(&mut ledger, 1);
     assert_eq!(ask(&mut ledger, 3, 'w').1, ClaimStatus::Queued { ahead: 1 });
     leave(&mut ledger, 2);
@@ -105,7 +129,11 @@ fn a_reader_becomes_a_writer_only_alone_and_with_a_new_token() {
     assert_eq!(up(&mut ledger, 1), AmendOutcome::NotPossible);
     leave(&mut ledger, 2);
     ask(&mut ledger, 3, 'w');
-    assert_eq!(up(&mut ledger, 1), AmendOutcome::NotPossible, "it would pass the waiting writer");
+    assert_eq!(
+        up(&mut ledger, 1),
+        AmendOutcome::NotPossible,
+        "it would pass the waiting writer"
+    );
     leave(&mut ledger, 3);
     let new = token(up(&mut ledger, 1));
     assert!(new > old);
@@ -118,14 +146,30 @@ fn a_reader_becomes_a_writer_only_alone_and_with_a_new_token() {
 #[test]
 fn a_change_needs_the_token_of_the_claim() {
     let mut ledger = with_leases(1);
-    assert_eq!(amend(&mut ledger, 1, Amendment::Meta("{}".into())), AmendOutcome::NotHeld);
+    assert_eq!(
+        amend(&mut ledger, 1, Amendment::Meta("{}".into())),
+        AmendOutcome::NotHeld
+    );
     let (current, _) = ask(&mut ledger, 1, 'w');
-    let stale = Amend { record: record(1), token: Some(current.next()), change: Amendment::Meta("{}".into()) };
+    let stale = Amend {
+        record: record(1),
+        token: Some(current.next()),
+        change: Amendment::Meta("{}".into()),
+    };
     assert_eq!(ledger.run(stale), AmendOutcome::Stale { current });
-    let AmendOutcome::Amended { token, value } = amend(&mut ledger, 1, Amendment::Meta(r#"{"a":1}"#.into())) else {
+    let AmendOutcome::Amended { token, value } =
+        amend(&mut ledger, 1, Amendment::Meta(r#"{"a":1}"#.into()))
+    else {
         panic!("amended");
     };
-    assert_eq!((token, ClaimRecord::read(&value).meta), (current, Some(serde_json::json!({"a": 1}))));
-    let bad = Amend { record: record(1), token: None, change: Amendment::Meta("{".into()) };
+    assert_eq!(
+        (token, ClaimRecord::read(&value).meta),
+        (current, Some(serde_json::json!({"a": 1})))
+    );
+    let bad = Amend {
+        record: record(1),
+        token: None,
+        change: Amendment::Meta("{".into()),
+    };
     assert_eq!(bad.check(), Err(Invalid::Meta));
 }

@@ -1,5 +1,5 @@
-//! Random histories of a mutex, a read-write lock, a semaphore and sets of them. The commands and plain transactions
-//! run side by side, and the invariants are checked after each step.
+//! Random histories of a mutex, a read-write lock, a semaphore and sets of them. The commands and
+//! plain transactions run side by side, and the invariants are checked after each step.
 
 use std::collections::BTreeMap;
 
@@ -32,11 +32,17 @@ enum Step {
 }
 
 fn mutex(prefix: &'static str) -> Place {
-    Place::Mutex { prefix: prefix.into() }
+    Place::Mutex {
+        prefix: prefix.into(),
+    }
 }
 
 fn permits(permits: u32) -> Place {
-    Place::Permits { prefix: "/n/s/".into(), limit: LIMIT.into(), permits }
+    Place::Permits {
+        prefix: "/n/s/".into(),
+        limit: LIMIT.into(),
+        permits,
+    }
 }
 
 fn places() -> impl Strategy<Value = Vec<Place>> {
@@ -53,7 +59,9 @@ fn places() -> impl Strategy<Value = Vec<Place>> {
 fn record_of(places: &[Place], id: i64) -> Option<Bytes> {
     match places {
         [Place::Mutex { .. } | Place::Permits { .. }] => None,
-        [Place::Writer { .. } | Place::Reader { .. }] => Some(format!("/n/_meta/rw-locks/a/{id:x}").into()),
+        [Place::Writer { .. } | Place::Reader { .. }] => {
+            Some(format!("/n/_meta/rw-locks/a/{id:x}").into())
+        }
         _ => Some(format!("/n/_meta/lock-sets/a/{id:x}").into()),
     }
 }
@@ -80,7 +88,9 @@ fn step() -> impl Strategy<Value = Step> {
     let give_up = (1..=SESSIONS, places(), 0..3).prop_map(|(id, places, extent)| {
         let record = record_of(&places, id).unwrap_or_else(|| places[0].key(LeaseId::new(id)));
         // Only the client knows how many permits it requested.
-        let is_known = places.iter().all(|place| !matches!(place, Place::Permits { .. }));
+        let is_known = places
+            .iter()
+            .all(|place| !matches!(place, Place::Permits { .. }));
         Step::GiveUp(
             record,
             match extent {
@@ -118,18 +128,34 @@ impl Twins {
                 assert_eq!(self.store.run(claim), expected);
             }
             Step::GiveUp(record, extent) => {
-                let give_up = GiveUp { record, token: None, extent };
+                let give_up = GiveUp {
+                    record,
+                    token: None,
+                    extent,
+                };
                 let expected = plain_claims::give_up(&mut self.twin, &give_up);
                 assert_eq!(self.store.run(give_up), expected);
             }
             Step::Amend(id, down) => {
                 let prefix = Bytes::from(RW);
-                let change = if down { Amendment::Downgrade(prefix) } else { Amendment::Upgrade(prefix) };
-                let amend = Amend { record: format!("/n/_meta/rw-locks/a/{id:x}").into(), token: None, change };
+                let change = if down {
+                    Amendment::Downgrade(prefix)
+                } else {
+                    Amendment::Upgrade(prefix)
+                };
+                let amend = Amend {
+                    record: format!("/n/_meta/rw-locks/a/{id:x}").into(),
+                    token: None,
+                    change,
+                };
                 self.both(|store| drop(store.run(amend.clone())));
             }
             Step::Limit(limit) => {
-                let set = SetLimit { prefix: "/n/s/".into(), key: LIMIT.into(), limit };
+                let set = SetLimit {
+                    prefix: "/n/s/".into(),
+                    key: LIMIT.into(),
+                    limit,
+                };
                 self.both(|store| {
                     store.run(set.clone());
                 });
@@ -140,7 +166,10 @@ impl Twins {
             Step::Revoke(lease) => self.both(|store| store.revoke(lease)),
             Step::Restart => self.store = self.store.restarted(),
         }
-        assert_eq!(self.store, self.twin, "both paths leave the same keys, leases and revision");
+        assert_eq!(
+            self.store, self.twin,
+            "both paths leave the same keys, leases and revision"
+        );
         self.check();
     }
 
@@ -149,24 +178,46 @@ impl Twins {
         change(&mut self.twin);
     }
 
-    /// Checks counts and statuses against a scan. No holder loses its claim through another session's step.
+    /// Checks counts and statuses against a scan. No holder loses its claim through another
+    /// session's step.
     fn check(&mut self) {
-        let lines = [mutex("/n/a/"), mutex("/n/b/"), Place::Writer { prefix: RW.into() }, permits(1)];
+        let lines = [
+            mutex("/n/a/"),
+            mutex("/n/b/"),
+            Place::Writer { prefix: RW.into() },
+            permits(1),
+        ];
         for (at, line) in lines.iter().enumerate() {
             let holders = plain_claims::holders(&self.twin, line);
             let Ok(claim_counts) = line.claim_counts(&mut self.store);
             assert_eq!(claim_counts.holders, holders.len(), "{line:?}");
-            let now: Vec<_> = holders.iter().map(|kv| (kv.key.clone(), kv.create_revision)).collect();
+            let now: Vec<_> = holders
+                .iter()
+                .map(|kv| (kv.key.clone(), kv.create_revision))
+                .collect();
             for before in self.held.insert(at, now.clone()).unwrap_or_default() {
                 let Ok(kv) = self.twin.get(&before.0);
                 let is_there = kv.is_some_and(|kv| kv.create_revision == before.1);
-                assert!(!is_there || now.contains(&before), "{before:?} has lost its claim");
+                assert!(
+                    !is_there || now.contains(&before),
+                    "{before:?} has lost its claim"
+                );
             }
         }
-        let writers = self.held[&2].iter().filter(|(key, _)| key.starts_with(b"/n/rw/write/")).count();
+        let writers = self.held[&2]
+            .iter()
+            .filter(|(key, _)| key.starts_with(b"/n/rw/write/"))
+            .count();
         assert!(writers <= 1, "two writers hold");
-        let shares = self.twin.range(&KeyRange::prefix("/n/rw/shared/".into())).count() > 0;
-        assert!(writers == 0 || shares || self.held[&2].len() == 1, "a writer is not alone");
+        let shares = self
+            .twin
+            .range(&KeyRange::prefix("/n/rw/shared/".into()))
+            .count()
+            > 0;
+        assert!(
+            writers == 0 || shares || self.held[&2].len() == 1,
+            "a writer is not alone"
+        );
     }
 }
 
@@ -185,7 +236,10 @@ proptest! {
 /// Without this test, the histories could miss the outcomes that they have to check.
 #[test]
 fn random_histories_reach_every_outcome() {
-    let mut runner = TestRunner::new(Config { rng_seed: RngSeed::Fixed(2), ..Config::default() });
+    let mut runner = TestRunner::new(Config {
+        rng_seed: RngSeed::Fixed(2),
+        ..Config::default()
+    });
     let mut twins = Twins::default();
     let mut seen = BTreeMap::<String, usize>::new();
     let mut several = 0;
@@ -193,13 +247,31 @@ fn random_histories_reach_every_outcome() {
         let step = step().new_tree(&mut runner).unwrap().current();
         if let Step::Claim(claim) = &step {
             let outcome = plain_claims::claim(&mut twins.twin.clone(), claim);
-            *seen.entry(format!("{outcome:?}").split([' ', '(']).next().unwrap().to_owned()).or_default() += 1;
+            *seen
+                .entry(
+                    format!("{outcome:?}")
+                        .split([' ', '('])
+                        .next()
+                        .unwrap()
+                        .to_owned(),
+                )
+                .or_default() += 1;
         }
         twins.step(step);
         several += usize::from(twins.held[&2].len() > 2) + usize::from(twins.held[&3].len() > 2);
     }
-    for outcome in ["Claimed", "Busy", "QueueFull", "SessionExpired", "OtherClaim", "LimitExceeded"] {
-        assert!(seen.get(outcome).is_some_and(|count| *count > 5), "{outcome}: {seen:?}");
+    for outcome in [
+        "Claimed",
+        "Busy",
+        "QueueFull",
+        "SessionExpired",
+        "OtherClaim",
+        "LimitExceeded",
+    ] {
+        assert!(
+            seen.get(outcome).is_some_and(|count| *count > 5),
+            "{outcome}: {seen:?}"
+        );
     }
     assert!(several > 100, "several hold: {several}");
 }

@@ -5,8 +5,8 @@ use model::KeyRange;
 use super::*;
 use crate::testing::MemoryLedger;
 use crate::{
-    Command, OpenSession, Outcome, Release, ReleaseOutcome, SessionOutcome, SessionRecord, TTL_SECONDS_MAX,
-    contender_key,
+    Command, OpenSession, Outcome, Release, ReleaseOutcome, SessionOutcome, SessionRecord,
+    TTL_SECONDS_MAX, contender_key,
 };
 
 const LOCK: &str = "/ns/locks/orders/";
@@ -21,14 +21,31 @@ fn existing(id: i64) -> Session {
 }
 
 fn opening(id: i64) -> OpenSession {
-    let record = SessionRecord { key: format!("/ns/_sessions/{id:x}").into(), value: "worker".into() };
-    OpenSession { lease: lease(id), ttl: 10, record: Some(record) }
+    let record = SessionRecord {
+        key: format!("/ns/_sessions/{id:x}").into(),
+        value: "worker".into(),
+    };
+    OpenSession {
+        lease: lease(id),
+        ttl: 10,
+        record: Some(record),
+    }
 }
 
 /// A claim on the lock whose keys begin with `prefix`.
 fn claim_on(prefix: &str, session: Session, enqueue: Enqueue) -> Claim {
-    let places = vec![Place::Mutex { prefix: prefix.to_owned().into() }];
-    Claim { session, places, record: None, enqueue, hold: Bytes::new(), meta: Bytes::new(), is_dated: false }
+    let places = vec![Place::Mutex {
+        prefix: prefix.to_owned().into(),
+    }];
+    Claim {
+        session,
+        places,
+        record: None,
+        enqueue,
+        hold: Bytes::new(),
+        meta: Bytes::new(),
+        is_dated: false,
+    }
 }
 
 fn claim_of(session: Session, enqueue: Enqueue) -> Claim {
@@ -41,7 +58,10 @@ fn enqueue(ledger: &mut MemoryLedger, id: i64) -> ClaimOutcome {
 }
 
 fn release(ledger: &mut MemoryLedger, key: &str, token: Option<Revision>) -> ReleaseOutcome {
-    ledger.run(Release { key: key.to_owned().into(), token })
+    ledger.run(Release {
+        key: key.to_owned().into(),
+        token,
+    })
 }
 
 /// A store with leases 1 to `count`.
@@ -68,7 +88,14 @@ fn token(outcome: &ClaimOutcome) -> Revision {
 #[track_caller]
 fn ahead(outcome: &ClaimOutcome) -> usize {
     match outcome {
-        ClaimOutcome::Claimed { claim: Claimed { status: ClaimStatus::Queued { ahead }, .. }, .. } => *ahead,
+        ClaimOutcome::Claimed {
+            claim:
+                Claimed {
+                    status: ClaimStatus::Queued { ahead },
+                    ..
+                },
+            ..
+        } => *ahead,
         other => panic!("not queued: {other:?}"),
     }
 }
@@ -77,9 +104,19 @@ fn ahead(outcome: &ClaimOutcome) -> usize {
 #[track_caller]
 fn holder(outcome: ClaimOutcome) -> KeyValue {
     match outcome {
-        ClaimOutcome::Claimed { claim: Claimed { holder: Some(holder), .. }, .. }
-        | ClaimOutcome::Busy { holder: Some(holder) }
-        | ClaimOutcome::QueueFull { holder: Some(holder) } => holder,
+        ClaimOutcome::Claimed {
+            claim: Claimed {
+                holder: Some(holder),
+                ..
+            },
+            ..
+        }
+        | ClaimOutcome::Busy {
+            holder: Some(holder),
+        }
+        | ClaimOutcome::QueueFull {
+            holder: Some(holder),
+        } => holder,
         other => panic!("there is no first claim: {other:?}"),
     }
 }
@@ -98,32 +135,60 @@ fn a_free_lock_is_granted_and_the_next_stand_in_line() {
 #[test]
 fn a_session_opened_with_its_claim_takes_one_revision() {
     let mut ledger = MemoryLedger::default();
-    assert_eq!(token(&ledger.run(claim_of(Session::New(opening(0xab)), FOREVER))), Revision::new(2));
-    assert_eq!((ledger.lease_ttl(lease(0xab)), ledger.latest()), (Some(10), Revision::new(2)));
+    assert_eq!(
+        token(&ledger.run(claim_of(Session::New(opening(0xab)), FOREVER))),
+        Revision::new(2)
+    );
+    assert_eq!(
+        (ledger.lease_ttl(lease(0xab)), ledger.latest()),
+        (Some(10), Revision::new(2))
+    );
     let record = ledger.get(b"/ns/_sessions/ab").unwrap().unwrap();
-    assert_eq!((record.create_revision, record.lease), (Revision::new(2), lease(0xab)));
+    assert_eq!(
+        (record.create_revision, record.lease),
+        (Revision::new(2), lease(0xab))
+    );
     ledger.revoke(lease(0xab));
-    assert_eq!(ledger.range(&KeyRange::prefix("/".into())).count(), 0, "record and claim end with the lease");
+    assert_eq!(
+        ledger.range(&KeyRange::prefix("/".into())).count(),
+        0,
+        "record and claim end with the lease"
+    );
 }
 
 #[test]
 fn a_session_opens_once() {
     let mut ledger = MemoryLedger::default();
     let open = opening(7);
-    let opened = SessionOutcome::Opened { lease: lease(7), ttl: 10 };
+    let opened = SessionOutcome::Opened {
+        lease: lease(7),
+        ttl: 10,
+    };
     assert_eq!(ledger.run(open), opened);
     let before = ledger.clone();
-    let again = OpenSession { lease: lease(7), ttl: 99, record: None };
-    let conflict = SessionOutcome::Conflict { lease: lease(7), ttl: 10 };
+    let again = OpenSession {
+        lease: lease(7),
+        ttl: 99,
+        record: None,
+    };
+    let conflict = SessionOutcome::Conflict {
+        lease: lease(7),
+        ttl: 10,
+    };
     assert_eq!(ledger.run(again), conflict);
-    assert_eq!(ledger.run(claim_of(Session::New(opening(7)), FOREVER)), ClaimOutcome::SessionConflict);
+    assert_eq!(
+        ledger.run(claim_of(Session::New(opening(7)), FOREVER)),
+        ClaimOutcome::SessionConflict
+    );
     assert_eq!(ledger, before);
 }
 
 #[test]
 fn a_line_takes_no_more_than_the_claimant_accepts() {
     let mut ledger = with_leases(4);
-    let bounded = |max| Enqueue::Enqueue { waiting_max: Some(max) };
+    let bounded = |max| Enqueue::Enqueue {
+        waiting_max: Some(max),
+    };
     token(&ledger.run(claim_of(existing(1), bounded(0))));
     assert_eq!(ahead(&ledger.run(claim_of(existing(2), bounded(1)))), 1);
     let before = ledger.clone();
@@ -140,12 +205,20 @@ fn a_line_takes_no_more_than_the_claimant_accepts() {
 fn a_release_is_idempotent_and_gives_up_a_place_in_line_too() {
     let mut ledger = with_leases(3);
     let [first, ..] = [1, 2, 3].map(|id| enqueue(&mut ledger, id));
-    let released = ReleaseOutcome::Released { token: Revision::new(3) };
+    let released = ReleaseOutcome::Released {
+        token: Revision::new(3),
+    };
     assert_eq!(release(&mut ledger, &key_of(2), None), released);
     assert_eq!(ahead(&enqueue(&mut ledger, 3)), 1);
-    assert!(matches!(release(&mut ledger, &key_of(1), Some(token(&first))), ReleaseOutcome::Released { .. }));
+    assert!(matches!(
+        release(&mut ledger, &key_of(1), Some(token(&first))),
+        ReleaseOutcome::Released { .. }
+    ));
     let before = ledger.clone();
-    assert_eq!(release(&mut ledger, &key_of(1), Some(token(&first))), ReleaseOutcome::NotHeld);
+    assert_eq!(
+        release(&mut ledger, &key_of(1), Some(token(&first))),
+        ReleaseOutcome::NotHeld
+    );
     assert_eq!(ledger, before);
     assert_eq!(token(&enqueue(&mut ledger, 3)), Revision::new(4));
 }
@@ -153,21 +226,43 @@ fn a_release_is_idempotent_and_gives_up_a_place_in_line_too() {
 #[test]
 fn invalid_claims_are_refused_at_the_edge_and_when_applied() {
     let claim = |prefix: &str, session| Command::Claim(claim_on(prefix, session, FOREVER));
-    let open = |id, ttl| OpenSession { lease: lease(id), ttl, record: None };
+    let open = |id, ttl| OpenSession {
+        lease: lease(id),
+        ttl,
+        record: None,
+    };
     let recorded = |key: &str| {
-        let record = SessionRecord { key: key.to_owned().into(), value: Bytes::new() };
-        OpenSession { record: Some(record), ..open(1, 10) }
+        let record = SessionRecord {
+            key: key.to_owned().into(),
+            value: Bytes::new(),
+        };
+        OpenSession {
+            record: Some(record),
+            ..open(1, 10)
+        }
     };
     let long = "k".repeat(model::KEY_BYTES_MAX);
-    let nothing = Release { key: Bytes::new(), token: None };
+    let nothing = Release {
+        key: Bytes::new(),
+        token: None,
+    };
     let cases = [
         (claim("", existing(1)), Invalid::EmptyPrefix),
         (claim(LOCK, existing(0)), Invalid::LeaseOutOfRange),
-        (claim(LOCK, Session::New(open(-1, 10))), Invalid::LeaseOutOfRange),
-        (claim(LOCK, Session::New(open(1, 0))), Invalid::TtlOutOfRange),
+        (
+            claim(LOCK, Session::New(open(-1, 10))),
+            Invalid::LeaseOutOfRange,
+        ),
+        (
+            claim(LOCK, Session::New(open(1, 0))),
+            Invalid::TtlOutOfRange,
+        ),
         (claim(&long, existing(1)), Invalid::KeyTooLong),
         (Command::OpenSession(open(0, 10)), Invalid::LeaseOutOfRange),
-        (Command::OpenSession(open(1, TTL_SECONDS_MAX + 1)), Invalid::TtlOutOfRange),
+        (
+            Command::OpenSession(open(1, TTL_SECONDS_MAX + 1)),
+            Invalid::TtlOutOfRange,
+        ),
         (Command::OpenSession(recorded("")), Invalid::EmptyKey),
         (Command::Release(nothing), Invalid::EmptyKey),
     ];
@@ -179,7 +274,10 @@ fn invalid_claims_are_refused_at_the_edge_and_when_applied() {
     }
     let longest = &long[..long.len() - 1];
     assert_eq!(claim(longest, existing(1)).check(), Ok(()));
-    assert_eq!(Command::OpenSession(open(i64::MAX, TTL_SECONDS_MAX)).check(), Ok(()));
+    assert_eq!(
+        Command::OpenSession(open(i64::MAX, TTL_SECONDS_MAX)).check(),
+        Ok(())
+    );
 }
 
 #[test]
@@ -190,7 +288,11 @@ fn a_waiter_whose_session_ended_is_not_granted() {
     }
     ledger.revoke(lease(2));
     release(&mut ledger, &key_of(1), None);
-    assert_eq!(enqueue(&mut ledger, 2), ClaimOutcome::SessionExpired, "it would be first in line");
+    assert_eq!(
+        enqueue(&mut ledger, 2),
+        ClaimOutcome::SessionExpired,
+        "it would be first in line"
+    );
     assert_eq!(token(&enqueue(&mut ledger, 3)), Revision::new(4));
 }
 
@@ -211,7 +313,10 @@ fn a_release_that_is_sent_again_spares_the_newer_claim() {
     release(&mut ledger, &key_of(1), Some(old));
     let current = token(&enqueue(&mut ledger, 1));
     let before = ledger.clone();
-    assert_eq!(release(&mut ledger, &key_of(1), Some(old)), ReleaseOutcome::Stale { current });
+    assert_eq!(
+        release(&mut ledger, &key_of(1), Some(old)),
+        ReleaseOutcome::Stale { current }
+    );
     assert_eq!(ledger, before);
 }
 
@@ -237,7 +342,10 @@ fn one_that_lost_the_lock_is_not_shown_its_successors_token_as_its_own() {
     let old = token(&enqueue(&mut ledger, 1));
     enqueue(&mut ledger, 2);
     release(&mut ledger, &key_of(1), None);
-    assert_eq!(release(&mut ledger, &key_of(1), Some(old)), ReleaseOutcome::NotHeld);
+    assert_eq!(
+        release(&mut ledger, &key_of(1), Some(old)),
+        ReleaseOutcome::NotHeld
+    );
     let queued = enqueue(&mut ledger, 1);
     assert_eq!(ahead(&queued), 1);
     assert_eq!(holder(queued).lease, lease(2));
@@ -265,14 +373,27 @@ fn of_two_contenders_that_one_transaction_made_one_holds() {
     ledger.put_all([2, 1].map(|id| (key_of(id).into(), Bytes::new(), lease(id))));
     token(&enqueue(&mut ledger, 1));
     assert_eq!(ahead(&enqueue(&mut ledger, 2)), 1);
-    assert_eq!(ahead(&enqueue(&mut ledger.restarted(), 2)), 1, "the same on a member that rebuilds its queue");
+    assert_eq!(
+        ahead(&enqueue(&mut ledger.restarted(), 2)),
+        1,
+        "the same on a member that rebuilds its queue"
+    );
 }
 
 #[test]
 fn a_session_record_may_not_contend_beside_its_claim() {
-    let record = SessionRecord { key: format!("{LOCK}_session").into(), value: Bytes::new() };
-    let open = OpenSession { record: Some(record), ..opening(1) };
-    assert_eq!(claim_of(Session::New(open), FOREVER).check(), Err(Invalid::RecordContends));
+    let record = SessionRecord {
+        key: format!("{LOCK}_session").into(),
+        value: Bytes::new(),
+    };
+    let open = OpenSession {
+        record: Some(record),
+        ..opening(1)
+    };
+    assert_eq!(
+        claim_of(Session::New(open), FOREVER).check(),
+        Err(Invalid::RecordContends)
+    );
 }
 
 #[test]
@@ -287,13 +408,20 @@ fn the_holder_of_a_nested_name_blocks_the_outer_one_as_in_etcd() {
     let sibling = claim_on("/ns/locks/orders2/", existing(3), FOREVER);
     token(&ledger.run(sibling));
     release(&mut ledger, &format!("{LOCK}nested/1"), None);
-    assert_eq!(token(&enqueue(&mut ledger, 2)), Revision::new(3), "a longer name with this beginning is another lock");
+    assert_eq!(
+        token(&enqueue(&mut ledger, 2)),
+        Revision::new(3),
+        "a longer name with this beginning is another lock"
+    );
 }
 
 #[test]
 fn a_claims_key_is_lower_case_hex_without_padding() {
     assert_eq!(contender_key(b"l/", lease(1)), "l/1");
-    assert_eq!(contender_key(b"l/", lease(0x694d_805f_7877_a227)), "l/694d805f7877a227");
+    assert_eq!(
+        contender_key(b"l/", lease(0x694d_805f_7877_a227)),
+        "l/694d805f7877a227"
+    );
     assert_eq!(contender_key(b"l/", lease(i64::MAX)), "l/7fffffffffffffff");
 }
 

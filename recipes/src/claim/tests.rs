@@ -5,7 +5,8 @@ use model::KeyRange;
 use super::*;
 use crate::testing::MemoryLedger;
 use crate::{
-    Command, GiveUp, GiveUpExtent, GiveUpOutcome, LimitOutcome, Notice, Notify, NotifyOutcome, OpenSession, SetLimit,
+    Command, GiveUp, GiveUpExtent, GiveUpOutcome, LimitOutcome, Notice, Notify, NotifyOutcome,
+    OpenSession, SetLimit,
 };
 
 const LOCK: &str = "/ns/locks/orders/";
@@ -26,7 +27,9 @@ fn with_leases(count: i64) -> MemoryLedger {
 }
 
 fn mutex(prefix: &str) -> Place {
-    Place::Mutex { prefix: prefix.to_owned().into() }
+    Place::Mutex {
+        prefix: prefix.to_owned().into(),
+    }
 }
 
 fn writer() -> Place {
@@ -38,7 +41,11 @@ fn reader() -> Place {
 }
 
 fn permits(permits: u32) -> Place {
-    Place::Permits { prefix: PERMITS.into(), limit: LIMIT.into(), permits }
+    Place::Permits {
+        prefix: PERMITS.into(),
+        limit: LIMIT.into(),
+        permits,
+    }
 }
 
 /// A claim on places, with a separate record where one is needed.
@@ -72,13 +79,26 @@ fn stands(ledger: &mut MemoryLedger, id: i64, places: &[Place]) -> ClaimStatus {
     claimed(ledger, &claim(id, places)).status
 }
 
-fn give_up(ledger: &mut MemoryLedger, claim: &Claim, token: Option<Revision>, extent: GiveUpExtent) -> GiveUpOutcome {
+fn give_up(
+    ledger: &mut MemoryLedger,
+    claim: &Claim,
+    token: Option<Revision>,
+    extent: GiveUpExtent,
+) -> GiveUpOutcome {
     let record = claim.record_key();
-    ledger.run(GiveUp { record, token, extent })
+    ledger.run(GiveUp {
+        record,
+        token,
+        extent,
+    })
 }
 
 fn set_limit(ledger: &mut MemoryLedger, limit: u32) -> LimitOutcome {
-    ledger.run(SetLimit { prefix: PERMITS.into(), key: LIMIT.into(), limit })
+    ledger.run(SetLimit {
+        prefix: PERMITS.into(),
+        key: LIMIT.into(),
+        limit,
+    })
 }
 
 const fn queued(ahead: usize) -> ClaimStatus {
@@ -90,18 +110,31 @@ fn a_release_that_is_sent_again_spares_the_newer_claim() {
     let mut ledger = with_leases(1);
     let mine = claim(1, &[mutex(LOCK)]);
     let token = claimed(&mut ledger, &mine).token;
-    assert_eq!(give_up(&mut ledger, &mine, Some(token), GiveUpExtent::Whole), GiveUpOutcome::Gone { token });
-    assert_eq!(give_up(&mut ledger, &mine, Some(token), GiveUpExtent::Whole), GiveUpOutcome::NotHeld);
+    assert_eq!(
+        give_up(&mut ledger, &mine, Some(token), GiveUpExtent::Whole),
+        GiveUpOutcome::Gone { token }
+    );
+    assert_eq!(
+        give_up(&mut ledger, &mine, Some(token), GiveUpExtent::Whole),
+        GiveUpOutcome::NotHeld
+    );
     let current = claimed(&mut ledger, &mine).token;
-    assert_eq!(give_up(&mut ledger, &mine, Some(token), GiveUpExtent::Whole), GiveUpOutcome::Stale { current });
+    assert_eq!(
+        give_up(&mut ledger, &mine, Some(token), GiveUpExtent::Whole),
+        GiveUpOutcome::Stale { current }
+    );
 }
 
 #[test]
 fn a_dated_claim_notes_when_it_was_made_and_whether_it_had_to_wait() {
     let mut ledger = with_leases(2);
-    let dated = |id| Claim { is_dated: true, ..claim(id, &[mutex(LOCK)]) };
+    let dated = |id| Claim {
+        is_dated: true,
+        ..claim(id, &[mutex(LOCK)])
+    };
     let record = |claimed: Claimed| ClaimRecord::read(&claimed.value);
-    let (first, second) = (record(claimed(&mut ledger, &dated(1))), record(claimed(&mut ledger, &dated(2))));
+    let first = record(claimed(&mut ledger, &dated(1)));
+    let second = record(claimed(&mut ledger, &dated(2)));
     assert_eq!((first.held_at, first.queued_at), (Some(0), None));
     assert_eq!((second.held_at, second.queued_at), (None, Some(0)));
 }
@@ -119,17 +152,37 @@ fn asking_again_finds_the_same_place_and_from_the_second_time_on_writes_nothing(
 
 #[test]
 fn only_a_claim_that_no_other_request_has_seen_is_returned() {
-    for places in [vec![mutex(LOCK)], vec![writer()], vec![reader()], vec![mutex("a/"), mutex("b/")]] {
+    for places in [
+        vec![mutex(LOCK)],
+        vec![writer()],
+        vec![reader()],
+        vec![mutex("a/"), mutex("b/")],
+    ] {
         let mut ledger = with_leases(1);
-        let (before, mine) = (ledger.clone(), claim(1, &places));
+        let before = ledger.clone();
+        let mine = claim(1, &places);
         let token = claimed(&mut ledger, &mine).token;
-        assert_eq!(give_up(&mut ledger, &mine, Some(token), GiveUpExtent::IfUnseen), GiveUpOutcome::Gone { token });
-        assert_eq!(ledger.range(&KeyRange::prefix("/".into())).count(), 0, "nothing is left behind");
+        assert_eq!(
+            give_up(&mut ledger, &mine, Some(token), GiveUpExtent::IfUnseen),
+            GiveUpOutcome::Gone { token }
+        );
+        assert_eq!(
+            ledger.range(&KeyRange::prefix("/".into())).count(),
+            0,
+            "nothing is left behind"
+        );
         assert_eq!(before.range(&KeyRange::prefix("/".into())).count(), 0);
 
         let token = claimed(&mut ledger, &mine).token;
-        assert_eq!(claimed(&mut ledger, &mine).token, token, "another request returns the claim");
-        assert_eq!(give_up(&mut ledger, &mine, Some(token), GiveUpExtent::IfUnseen), GiveUpOutcome::Stays { holds: 1 });
+        assert_eq!(
+            claimed(&mut ledger, &mine).token,
+            token,
+            "another request returns the claim"
+        );
+        assert_eq!(
+            give_up(&mut ledger, &mine, Some(token), GiveUpExtent::IfUnseen),
+            GiveUpOutcome::Stays { holds: 1 }
+        );
         assert_eq!(claimed(&mut ledger, &mine).token, token);
     }
 }
@@ -137,17 +190,28 @@ fn only_a_claim_that_no_other_request_has_seen_is_returned() {
 /// Before a wait ends, another request can return that the claim holds.
 #[test]
 fn a_request_that_stops_waiting_gives_up_no_claim_that_holds() {
-    for places in [vec![mutex(LOCK)], vec![writer()], vec![mutex("a/"), mutex("b/")]] {
+    for places in [
+        vec![mutex(LOCK)],
+        vec![writer()],
+        vec![mutex("a/"), mutex("b/")],
+    ] {
         let mut ledger = with_leases(2);
-        let (first, mine) = (claim(1, &places), claim(2, &places));
+        let first = claim(1, &places);
+        let mine = claim(2, &places);
         let waiting = || GiveUpExtent::IfWaiting(places.clone());
         claimed(&mut ledger, &first);
         let token = claimed(&mut ledger, &mine).token;
-        assert_eq!(give_up(&mut ledger, &mine, Some(token), waiting()), GiveUpOutcome::Gone { token });
+        assert_eq!(
+            give_up(&mut ledger, &mine, Some(token), waiting()),
+            GiveUpOutcome::Gone { token }
+        );
 
         let token = claimed(&mut ledger, &mine).token;
         give_up(&mut ledger, &first, None, GiveUpExtent::Whole);
-        assert_eq!(give_up(&mut ledger, &mine, Some(token), waiting()), GiveUpOutcome::Stays { holds: 1 });
+        assert_eq!(
+            give_up(&mut ledger, &mine, Some(token), waiting()),
+            GiveUpOutcome::Stays { holds: 1 }
+        );
         assert_eq!(claimed(&mut ledger, &mine).status, ClaimStatus::Granted);
     }
     // A reader that has become a writer is not the claim that the request waited for.
@@ -155,7 +219,10 @@ fn a_request_that_stops_waiting_gives_up_no_claim_that_holds() {
     let writes = claim(1, &[writer()]);
     let current = claimed(&mut ledger, &writes).token;
     let reads = GiveUpExtent::IfWaiting(vec![reader()]);
-    assert_eq!(give_up(&mut ledger, &writes, None, reads), GiveUpOutcome::Stale { current });
+    assert_eq!(
+        give_up(&mut ledger, &writes, None, reads),
+        GiveUpOutcome::Stale { current }
+    );
 }
 
 #[test]
@@ -165,9 +232,20 @@ fn a_try_on_a_held_lock_writes_nothing_and_opens_no_session() {
         set_limit(&mut ledger, 2);
         claimed(&mut ledger, &claim(1, std::slice::from_ref(&place)));
         let before = ledger.clone();
-        let open = OpenSession { lease: lease(9), ttl: 10, record: None };
-        let tried = Claim { session: Session::New(open), enqueue: Enqueue::TryOnly, ..claim(9, &[place]) };
-        assert!(matches!(ask(&mut ledger, &tried), ClaimOutcome::Busy { holder: Some(_) }));
+        let open = OpenSession {
+            lease: lease(9),
+            ttl: 10,
+            record: None,
+        };
+        let tried = Claim {
+            session: Session::New(open),
+            enqueue: Enqueue::TryOnly,
+            ..claim(9, &[place])
+        };
+        assert!(matches!(
+            ask(&mut ledger, &tried),
+            ClaimOutcome::Busy { holder: Some(_) }
+        ));
         assert_eq!(ledger, before);
     }
 }
@@ -175,42 +253,76 @@ fn a_try_on_a_held_lock_writes_nothing_and_opens_no_session() {
 #[test]
 fn another_hold_keeps_the_token_and_the_claim_goes_with_the_last() {
     let mut ledger = with_leases(1);
-    let under = |name: &'static str| Claim { hold: name.into(), ..claim(1, &[mutex(LOCK)]) };
+    let under = |name: &'static str| Claim {
+        hold: name.into(),
+        ..claim(1, &[mutex(LOCK)])
+    };
     let token = claimed(&mut ledger, &under("")).token;
     for _ in 0..2 {
         let again = claimed(&mut ledger, &under("inner"));
-        assert_eq!((again.token, ClaimRecord::read(&again.value).hold_count()), (token, 2));
+        assert_eq!(
+            (again.token, ClaimRecord::read(&again.value).hold_count()),
+            (token, 2)
+        );
     }
     let inner = GiveUpExtent::Hold("inner".into());
     for _ in 0..2 {
-        assert_eq!(give_up(&mut ledger, &under(""), None, inner.clone()), GiveUpOutcome::Stays { holds: 1 });
+        assert_eq!(
+            give_up(&mut ledger, &under(""), None, inner.clone()),
+            GiveUpOutcome::Stays { holds: 1 }
+        );
     }
-    assert_eq!(give_up(&mut ledger, &under(""), None, GiveUpExtent::Hold("".into())), GiveUpOutcome::Gone { token });
+    assert_eq!(
+        give_up(&mut ledger, &under(""), None, GiveUpExtent::Hold("".into())),
+        GiveUpOutcome::Gone { token }
+    );
 }
 
 #[test]
 fn holds_are_bounded() {
     let mut ledger = with_leases(1);
     for name in 0..HOLDS_MAX {
-        claimed(&mut ledger, &Claim { hold: format!("{name}").into(), ..claim(1, &[mutex(LOCK)]) });
+        claimed(
+            &mut ledger,
+            &Claim {
+                hold: format!("{name}").into(),
+                ..claim(1, &[mutex(LOCK)])
+            },
+        );
     }
-    let more = Claim { hold: "more".into(), ..claim(1, &[mutex(LOCK)]) };
+    let more = Claim {
+        hold: "more".into(),
+        ..claim(1, &[mutex(LOCK)])
+    };
     assert_eq!(ask(&mut ledger, &more), ClaimOutcome::TooManyHolds);
 }
 
 #[test]
 fn all_holders_are_at_the_front_of_the_line() {
     let mut ledger = with_leases(5);
-    for (id, place) in [(1, reader()), (2, reader()), (3, writer()), (4, reader()), (5, writer())] {
+    for (id, place) in [
+        (1, reader()),
+        (2, reader()),
+        (3, writer()),
+        (4, reader()),
+        (5, writer()),
+    ] {
         claimed(&mut ledger, &claim(id, &[place]));
     }
     let all = |ledger: &mut MemoryLedger| {
-        [stands(ledger, 3, &[writer()]), stands(ledger, 4, &[reader()]), stands(ledger, 5, &[writer()])]
+        [
+            stands(ledger, 3, &[writer()]),
+            stands(ledger, 4, &[reader()]),
+            stands(ledger, 5, &[writer()]),
+        ]
     };
     assert_eq!(all(&mut ledger), [queued(2), queued(3), queued(4)]);
     ledger.revoke(lease(1));
     ledger.revoke(lease(2));
-    assert_eq!(all(&mut ledger), [ClaimStatus::Granted, queued(1), queued(2)]);
+    assert_eq!(
+        all(&mut ledger),
+        [ClaimStatus::Granted, queued(1), queued(2)]
+    );
     ledger.revoke(lease(3));
     assert_eq!(stands(&mut ledger, 4, &[reader()]), ClaimStatus::Granted);
     assert_eq!(stands(&mut ledger, 5, &[writer()]), queued(1));
@@ -219,16 +331,32 @@ fn all_holders_are_at_the_front_of_the_line() {
 #[test]
 fn a_claim_has_one_place_in_each_line_and_none_in_a_line_below_another_one() {
     let mut ledger = with_leases(1);
-    for places in [[mutex("a/"), mutex("a/")], [mutex("a/"), mutex("a/b/")], [writer(), reader()]] {
+    for places in [
+        [mutex("a/"), mutex("a/")],
+        [mutex("a/"), mutex("a/b/")],
+        [writer(), reader()],
+    ] {
         assert_eq!(claim(1, &places).check(), Err(Invalid::PlaceTwice));
     }
-    let contends = Claim { record: Some(format!("{RW}record").into()), ..claim(1, &[writer()]) };
+    let contends = Claim {
+        record: Some(format!("{RW}record").into()),
+        ..claim(1, &[writer()])
+    };
     assert_eq!(contends.check(), Err(Invalid::RecordContends));
-    let apart = Claim { record: Some("record".into()), ..claim(1, &[mutex("one/")]) };
+    let apart = Claim {
+        record: Some("record".into()),
+        ..claim(1, &[mutex("one/")])
+    };
     claimed(&mut ledger, &apart);
-    let without = Claim { record: None, ..claim(1, &[writer()]) };
+    let without = Claim {
+        record: None,
+        ..claim(1, &[writer()])
+    };
     assert_eq!(without.check(), Err(Invalid::RecordMisplaced));
-    assert_eq!(claim(1, &[mutex("/a/_meta/rw-locks/x/")]).check(), Err(Invalid::RecordMisplaced));
+    assert_eq!(
+        claim(1, &[mutex("/a/_meta/rw-locks/x/")]).check(),
+        Err(Invalid::RecordMisplaced)
+    );
 }
 
 /// The layout of etcd's recipe: its readers and writers wait for keys with a lower mod revision.
@@ -237,12 +365,22 @@ fn the_keys_of_a_read_write_lock_are_never_written_again() {
     let mut ledger = with_leases(2);
     for id in [1, 2] {
         for hold in ["", "a", "b"] {
-            claimed(&mut ledger, &Claim { hold: hold.into(), ..claim(id, &[reader()]) });
+            claimed(
+                &mut ledger,
+                &Claim {
+                    hold: hold.into(),
+                    ..claim(id, &[reader()])
+                },
+            );
         }
     }
     let below = KeyRange::prefix(RW.into());
     assert_eq!(ledger.range(&below).count(), 2);
-    assert!(ledger.range(&below).all(|kv| kv.version == 1 && kv.mod_revision == kv.create_revision));
+    assert!(
+        ledger
+            .range(&below)
+            .all(|kv| kv.version == 1 && kv.mod_revision == kv.create_revision)
+    );
 }
 
 #[test]
@@ -257,13 +395,26 @@ fn contenders_of_etcds_own_clients_stand_in_the_same_lines() {
 #[test]
 fn a_semaphore_gives_whole_claims_in_the_order_of_the_line() {
     let mut ledger = with_leases(4);
-    assert_eq!(ask(&mut ledger, &claim(1, &[permits(1)])), ClaimOutcome::NoLimit);
+    assert_eq!(
+        ask(&mut ledger, &claim(1, &[permits(1)])),
+        ClaimOutcome::NoLimit
+    );
     assert_eq!(set_limit(&mut ledger, 3).previous, None);
-    assert_eq!(ask(&mut ledger, &claim(1, &[permits(4)])), ClaimOutcome::LimitExceeded { limit: 3 });
+    assert_eq!(
+        ask(&mut ledger, &claim(1, &[permits(4)])),
+        ClaimOutcome::LimitExceeded { limit: 3 }
+    );
     assert_eq!(stands(&mut ledger, 1, &[permits(2)]), ClaimStatus::Granted);
     assert_eq!(stands(&mut ledger, 2, &[permits(2)]), queued(1));
-    assert_eq!(stands(&mut ledger, 3, &[permits(1)]), queued(2), "it would fit, but it is not its turn");
-    assert_eq!(ask(&mut ledger, &claim(2, &[permits(1)])), ClaimOutcome::OtherClaim);
+    assert_eq!(
+        stands(&mut ledger, 3, &[permits(1)]),
+        queued(2),
+        "it would fit, but it is not its turn"
+    );
+    assert_eq!(
+        ask(&mut ledger, &claim(2, &[permits(1)])),
+        ClaimOutcome::OtherClaim
+    );
     ledger.revoke(lease(1));
     assert_eq!(stands(&mut ledger, 2, &[permits(2)]), ClaimStatus::Granted);
     assert_eq!(stands(&mut ledger, 3, &[permits(1)]), ClaimStatus::Granted);
@@ -296,18 +447,45 @@ fn several_locks_are_taken_in_one_revision_or_not_at_all() {
     claimed(&mut ledger, &claim(1, &[mutex("b/")]));
     let before = ledger.clone();
     let both = [mutex("a/"), mutex("b/")];
-    let tried = Claim { enqueue: Enqueue::TryOnly, ..claim(2, &both) };
-    assert!(matches!(ask(&mut ledger, &tried), ClaimOutcome::Busy { .. }));
+    let tried = Claim {
+        enqueue: Enqueue::TryOnly,
+        ..claim(2, &both)
+    };
+    assert!(matches!(
+        ask(&mut ledger, &tried),
+        ClaimOutcome::Busy { .. }
+    ));
     assert_eq!(ledger, before);
     assert_eq!(stands(&mut ledger, 2, &both), queued(1));
-    assert_eq!(stands(&mut ledger, 3, &[mutex("b/"), mutex("a/")]), queued(2));
-    let created: Vec<_> = ledger.range(&KeyRange::prefix("a/".into())).map(|kv| kv.create_revision).collect();
+    assert_eq!(
+        stands(&mut ledger, 3, &[mutex("b/"), mutex("a/")]),
+        queued(2)
+    );
+    let created: Vec<_> = ledger
+        .range(&KeyRange::prefix("a/".into()))
+        .map(|kv| kv.create_revision)
+        .collect();
     assert!(created.windows(2).all(|pair| pair[0] < pair[1]));
     ledger.revoke(lease(1));
     assert_eq!(stands(&mut ledger, 2, &both), ClaimStatus::Granted);
-    assert_eq!(stands(&mut ledger, 3, &[mutex("b/"), mutex("a/")]), queued(1));
-    assert_eq!(ask(&mut ledger, &claim(2, &[mutex("a/"), mutex("c/")])), ClaimOutcome::OtherClaim);
-    assert_eq!(ask(&mut ledger, &Claim { record: Some("/x".into()), ..claim(2, &both) }), ClaimOutcome::OtherClaim);
+    assert_eq!(
+        stands(&mut ledger, 3, &[mutex("b/"), mutex("a/")]),
+        queued(1)
+    );
+    assert_eq!(
+        ask(&mut ledger, &claim(2, &[mutex("a/"), mutex("c/")])),
+        ClaimOutcome::OtherClaim
+    );
+    assert_eq!(
+        ask(
+            &mut ledger,
+            &Claim {
+                record: Some("/x".into()),
+                ..claim(2, &both)
+            }
+        ),
+        ClaimOutcome::OtherClaim
+    );
 }
 
 #[test]
@@ -317,22 +495,38 @@ fn a_claim_in_pieces_is_not_taken_for_whole() {
     claimed(&mut ledger, &both);
     ledger.delete_range(&KeyRange::Single("b/1".into()));
     assert_eq!(ask(&mut ledger, &both), ClaimOutcome::Broken);
-    assert!(matches!(give_up(&mut ledger, &both, None, GiveUpExtent::Whole), GiveUpOutcome::Gone { .. }));
-    assert!(matches!(ask(&mut ledger, &both), ClaimOutcome::Claimed { is_new: true, .. }));
+    assert!(matches!(
+        give_up(&mut ledger, &both, None, GiveUpExtent::Whole),
+        GiveUpOutcome::Gone { .. }
+    ));
+    assert!(matches!(
+        ask(&mut ledger, &both),
+        ClaimOutcome::Claimed { is_new: true, .. }
+    ));
 }
 
 #[test]
 fn a_record_reaches_no_keys_but_those_of_its_own_lease() {
     let mut ledger = with_leases(2);
-    let keys = ClaimRecord { keys: vec!["theirs".into(), "mine".into()], ..ClaimRecord::default() };
+    let keys = ClaimRecord {
+        keys: vec!["theirs".into(), "mine".into()],
+        ..ClaimRecord::default()
+    };
     ledger.put_all([
         ("theirs".into(), Bytes::new(), lease(2)),
         ("mine".into(), Bytes::new(), lease(1)),
         ("/ns/_meta/lock-sets/a/1".into(), keys.write(), lease(1)),
     ]);
-    let forged = GiveUp { record: "/ns/_meta/lock-sets/a/1".into(), token: None, extent: GiveUpExtent::Whole };
+    let forged = GiveUp {
+        record: "/ns/_meta/lock-sets/a/1".into(),
+        token: None,
+        extent: GiveUpExtent::Whole,
+    };
     ledger.run(forged);
-    let left: Vec<_> = ledger.range(&KeyRange::prefix("".into())).map(|kv| kv.key.clone()).collect();
+    let left: Vec<_> = ledger
+        .range(&KeyRange::prefix("".into()))
+        .map(|kv| kv.key.clone())
+        .collect();
     assert!(left.is_empty() || left == ["theirs"], "{left:?}");
     assert!(ledger.get(b"theirs").unwrap().is_some() && ledger.get(b"mine").unwrap().is_none());
 }
@@ -341,11 +535,25 @@ fn a_record_reaches_no_keys_but_those_of_its_own_lease() {
 #[test]
 fn only_the_folders_of_separate_records_list_keys() {
     let mut ledger = with_leases(1);
-    let (session, candidacy) = ("/ns/_sessions/1", "/ns/_meta/x/1");
-    let keys = ClaimRecord { keys: vec![candidacy.into(), session.into()], ..ClaimRecord::default() };
-    ledger.put_all([(session.into(), Bytes::new(), lease(1)), (candidacy.into(), keys.write(), lease(1))]);
-    ledger.run(GiveUp { record: candidacy.into(), token: None, extent: GiveUpExtent::Whole });
-    assert!(ledger.get(session.as_bytes()).unwrap().is_some() && ledger.get(candidacy.as_bytes()).unwrap().is_none());
+    let session = "/ns/_sessions/1";
+    let candidacy = "/ns/_meta/x/1";
+    let keys = ClaimRecord {
+        keys: vec![candidacy.into(), session.into()],
+        ..ClaimRecord::default()
+    };
+    ledger.put_all([
+        (session.into(), Bytes::new(), lease(1)),
+        (candidacy.into(), keys.write(), lease(1)),
+    ]);
+    ledger.run(GiveUp {
+        record: candidacy.into(),
+        token: None,
+        extent: GiveUpExtent::Whole,
+    });
+    assert!(
+        ledger.get(session.as_bytes()).unwrap().is_some()
+            && ledger.get(candidacy.as_bytes()).unwrap().is_none()
+    );
 }
 
 #[test]
@@ -355,9 +563,16 @@ fn the_value_of_a_place_names_neither_its_token_nor_other_keys() {
         ledger.put_all([(older.into(), Bytes::new(), lease(1))]);
         let mine = claim(1, &[mutex(line)]);
         let token = claimed(&mut ledger, &mine).token;
-        let forged = ClaimRecord { keys: vec![older.into()], shared: Some(older.into()), ..ClaimRecord::default() };
+        let forged = ClaimRecord {
+            keys: vec![older.into()],
+            shared: Some(older.into()),
+            ..ClaimRecord::default()
+        };
         ledger.put_all([(mine.record_key(), forged.write(), lease(1))]);
-        assert_eq!(give_up(&mut ledger, &mine, Some(token), GiveUpExtent::Whole), GiveUpOutcome::Gone { token });
+        assert_eq!(
+            give_up(&mut ledger, &mine, Some(token), GiveUpExtent::Whole),
+            GiveUpOutcome::Gone { token }
+        );
         assert!(ledger.get(older.as_bytes()).unwrap().is_some(), "{older}");
     }
 }
@@ -365,21 +580,44 @@ fn the_value_of_a_place_names_neither_its_token_nor_other_keys() {
 #[test]
 fn the_session_of_a_broken_claim_is_notified_and_keeps_its_other_claims() {
     let mut ledger = with_leases(1);
-    let (mine, other) = (claim(1, &[mutex(LOCK)]), claim(1, &[mutex("other/")]));
+    let mine = claim(1, &[mutex(LOCK)]);
+    let other = claim(1, &[mutex("other/")]);
     let token = claimed(&mut ledger, &mine).token;
     claimed(&mut ledger, &other);
-    let notice = Notice { key: "/ns/_notices/1".into(), value: "why".into() };
-    let tell = Notify { record: mine.record_key(), token: Some(token), notice: notice.clone() };
+    let notice = Notice {
+        key: "/ns/_notices/1".into(),
+        value: "why".into(),
+    };
+    let tell = Notify {
+        record: mine.record_key(),
+        token: Some(token),
+        notice: notice.clone(),
+    };
     assert_eq!(ledger.run(tell.clone()), NotifyOutcome::Notified { token });
-    assert_eq!(ledger.get(b"/ns/_notices/1").unwrap(), None, "the lease has no session");
+    assert_eq!(
+        ledger.get(b"/ns/_notices/1").unwrap(),
+        None,
+        "the lease has no session"
+    );
     ledger.put_all([("/ns/_sessions/1".into(), "{}".into(), lease(1))]);
     assert_eq!(ledger.run(tell.clone()), NotifyOutcome::Notified { token });
-    assert_eq!(give_up(&mut ledger, &mine, None, GiveUpExtent::Broken(notice)), GiveUpOutcome::Gone { token });
+    assert_eq!(
+        give_up(&mut ledger, &mine, None, GiveUpExtent::Broken(notice)),
+        GiveUpOutcome::Gone { token }
+    );
     let told = ledger.get(b"/ns/_notices/1").unwrap().unwrap();
     assert_eq!((told.lease, told.version), (lease(1), 2));
     assert_eq!(claimed(&mut ledger, &other).status, ClaimStatus::Granted);
-    let of_record = Notify { record: "/ns/_sessions/1".into(), token: None, ..tell.clone() };
-    assert_eq!(ledger.run(of_record), NotifyOutcome::NotHeld, "the record of a session is no claim");
+    let of_record = Notify {
+        record: "/ns/_sessions/1".into(),
+        token: None,
+        ..tell.clone()
+    };
+    assert_eq!(
+        ledger.run(of_record),
+        NotifyOutcome::NotHeld,
+        "the record of a session is no claim"
+    );
     assert_eq!(ledger.run(tell), NotifyOutcome::NotHeld);
 }
 
@@ -393,7 +631,10 @@ fn a_member_that_takes_over_grants_the_same() {
     let mut other = ledger.restarted();
     for (id, place) in [(1, permits(2)), (2, permits(1)), (3, permits(1))] {
         let place = [place];
-        assert_eq!(stands(&mut ledger, id, &place), stands(&mut other, id, &place));
+        assert_eq!(
+            stands(&mut ledger, id, &place),
+            stands(&mut other, id, &place)
+        );
     }
 }
 
@@ -403,8 +644,14 @@ fn the_binary_forms_are_fixed() {
     let claim = Claim {
         session: Session::Existing(lease(7)),
         places: vec![
-            Place::Writer { prefix: "w/".into() },
-            Place::Permits { prefix: "s/".into(), limit: "l".into(), permits: 3 },
+            Place::Writer {
+                prefix: "w/".into(),
+            },
+            Place::Permits {
+                prefix: "s/".into(),
+                limit: "l".into(),
+                permits: 3,
+            },
         ],
         record: Some("r".into()),
         enqueue: Enqueue::TryOnly,
@@ -415,17 +662,59 @@ fn the_binary_forms_are_fixed() {
     let session = b"\x04\0\x07\0\0\0\0\0\0\0";
     let places = b"\x02\x01\x02\0\0\0w/\x03\x02\0\0\0s/\x01\0\0\0l\x03\0\0\0";
     let rest = b"\x01\x01\0\0\0r\0\x01\0\0\0h\x02\0\0\0{}\x01";
-    assert_eq!(Command::Claim(claim).encode(), [&session[..], places, rest].concat());
-    let notice = Notice { key: "n".into(), value: "v".into() };
-    let give_up = |extent| Command::GiveUp(GiveUp { record: "r".into(), token: None, extent }).encode();
+    assert_eq!(
+        Command::Claim(claim).encode(),
+        [&session[..], places, rest].concat()
+    );
+    let notice = Notice {
+        key: "n".into(),
+        value: "v".into(),
+    };
+    let give_up = |extent| {
+        Command::GiveUp(GiveUp {
+            record: "r".into(),
+            token: None,
+            extent,
+        })
+        .encode()
+    };
     assert_eq!(give_up(GiveUpExtent::Whole), &b"\x05\x01\0\0\0r\0\0"[..]);
-    assert_eq!(give_up(GiveUpExtent::Hold("h".into())), &b"\x05\x01\0\0\0r\0\x01\x01\0\0\0h"[..]);
-    assert_eq!(give_up(GiveUpExtent::IfUnseen), &b"\x05\x01\0\0\0r\0\x02"[..]);
-    assert_eq!(give_up(GiveUpExtent::Broken(notice.clone())), &b"\x05\x01\0\0\0r\0\x03\x01\0\0\0n\x01\0\0\0v"[..]);
-    assert_eq!(give_up(GiveUpExtent::IfWaiting(vec![mutex("m/")])), &b"\x05\x01\0\0\0r\0\x04\x01\0\x02\0\0\0m/"[..]);
-    assert_eq!(give_up(GiveUpExtent::IfUncounted("s".into())), &b"\x05\x01\0\0\0r\0\x05\x01\0\0\0s"[..]);
-    let limit = SetLimit { prefix: "s/".into(), key: "l".into(), limit: 3 };
-    assert_eq!(Command::SetLimit(limit).encode(), &b"\x07\x02\0\0\0s/\x01\0\0\0l\x03\0\0\0"[..]);
-    let tell = Notify { record: "r".into(), token: Some(Revision::new(5)), notice };
-    assert_eq!(Command::Notify(tell).encode(), &b"\x08\x01\0\0\0r\x01\x05\0\0\0\0\0\0\0\x01\0\0\0n\x01\0\0\0v"[..]);
+    assert_eq!(
+        give_up(GiveUpExtent::Hold("h".into())),
+        &b"\x05\x01\0\0\0r\0\x01\x01\0\0\0h"[..]
+    );
+    assert_eq!(
+        give_up(GiveUpExtent::IfUnseen),
+        &b"\x05\x01\0\0\0r\0\x02"[..]
+    );
+    assert_eq!(
+        give_up(GiveUpExtent::Broken(notice.clone())),
+        &b"\x05\x01\0\0\0r\0\x03\x01\0\0\0n\x01\0\0\0v"[..]
+    );
+    assert_eq!(
+        give_up(GiveUpExtent::IfWaiting(vec![mutex("m/")])),
+        &b"\x05\x01\0\0\0r\0\x04\x01\0\x02\0\0\0m/"[..]
+    );
+    assert_eq!(
+        give_up(GiveUpExtent::IfUncounted("s".into())),
+        &b"\x05\x01\0\0\0r\0\x05\x01\0\0\0s"[..]
+    );
+    let limit = SetLimit {
+        prefix: "s/".into(),
+        key: "l".into(),
+        limit: 3,
+    };
+    assert_eq!(
+        Command::SetLimit(limit).encode(),
+        &b"\x07\x02\0\0\0s/\x01\0\0\0l\x03\0\0\0"[..]
+    );
+    let tell = Notify {
+        record: "r".into(),
+        token: Some(Revision::new(5)),
+        notice,
+    };
+    assert_eq!(
+        Command::Notify(tell).encode(),
+        &b"\x08\x01\0\0\0r\x01\x05\0\0\0\0\0\0\0\x01\0\0\0n\x01\0\0\0v"[..]
+    );
 }

@@ -1,4 +1,5 @@
-//! Encoded commands decode to themselves. Truncated, damaged and foreign bytes are refused without a panic.
+//! Encoded commands decode to themselves. Truncated, damaged and foreign bytes are refused without
+//! a panic.
 
 use proptest::collection::vec;
 use proptest::option;
@@ -25,7 +26,10 @@ fn open() -> impl Strategy<Value = OpenSession> {
 }
 
 fn session() -> impl Strategy<Value = Session> {
-    prop_oneof![any::<i64>().prop_map(|lease| Session::Existing(LeaseId::new(lease))), open().prop_map(Session::New)]
+    prop_oneof![
+        any::<i64>().prop_map(|lease| Session::Existing(LeaseId::new(lease))),
+        open().prop_map(Session::New)
+    ]
 }
 
 fn claim() -> impl Strategy<Value = Claim> {
@@ -36,23 +40,39 @@ fn claim() -> impl Strategy<Value = Claim> {
     let place = prop_oneof![
         bytes().prop_map(|prefix| Place::Mutex { prefix }),
         bytes().prop_map(|prefix| Place::Reader { prefix }),
-        (bytes(), bytes(), any::<u32>()).prop_map(|(prefix, limit, permits)| Place::Permits { prefix, limit, permits }),
+        (bytes(), bytes(), any::<u32>()).prop_map(|(prefix, limit, permits)| Place::Permits {
+            prefix,
+            limit,
+            permits
+        }),
     ];
-    (session(), vec(place, 0..3), option::of(bytes()), enqueue, bytes(), bytes(), any::<bool>()).prop_map(
-        |(session, places, record, enqueue, hold, meta, is_dated)| Claim {
-            session,
-            places,
-            record,
-            enqueue,
-            hold,
-            meta,
-            is_dated,
-        },
+    (
+        session(),
+        vec(place, 0..3),
+        option::of(bytes()),
+        enqueue,
+        bytes(),
+        bytes(),
+        any::<bool>(),
     )
+        .prop_map(
+            |(session, places, record, enqueue, hold, meta, is_dated)| Claim {
+                session,
+                places,
+                record,
+                enqueue,
+                hold,
+                meta,
+                is_dated,
+            },
+        )
 }
 
 fn writes() -> impl Strategy<Value = Vec<Write>> {
-    vec((bytes(), option::of(bytes())).prop_map(|(key, value)| Write { key, value }), 0..3)
+    vec(
+        (bytes(), option::of(bytes())).prop_map(|(key, value)| Write { key, value }),
+        0..3,
+    )
 }
 
 fn expect() -> impl Strategy<Value = Expect> {
@@ -67,12 +87,23 @@ fn expect() -> impl Strategy<Value = Expect> {
 
 fn plan() -> impl Strategy<Value = Plan> {
     let labels = proptest::collection::btree_map("[a-z]{0,3}", "[a-zü]{0,3}", 0..3);
-    let scope = prop_oneof![any::<u32>().prop_map(Scope::Percent), labels.prop_map(Scope::Selector)];
+    let scope = prop_oneof![
+        any::<u32>().prop_map(Scope::Percent),
+        labels.prop_map(Scope::Selector)
+    ];
     let step = (scope, any::<[u32; 3]>());
-    let step =
-        step.prop_map(|(scope, [min_acks, bake_ms, max_failures])| Step { scope, min_acks, bake_ms, max_failures });
+    let step = step.prop_map(|(scope, [min_acks, bake_ms, max_failures])| Step {
+        scope,
+        min_acks,
+        bake_ms,
+        max_failures,
+    });
     (vec(step, 0..3), any::<bool>()).prop_map(|(steps, halts)| {
-        let on_failure = if halts { OnFailure::Halt } else { OnFailure::Rollback };
+        let on_failure = if halts {
+            OnFailure::Halt
+        } else {
+            OnFailure::Rollback
+        };
         Plan { steps, on_failure }
     })
 }
@@ -85,32 +116,40 @@ fn publish() -> impl Strategy<Value = Publish> {
     let target = prop_oneof![
         Just(Target::Kept),
         bytes().prop_map(Target::Label),
-        (bytes(), plan(), option::of(version())).prop_map(|(label, plan, begins_at_ms)| Target::Rollout {
-            label,
-            plan,
-            begins_at_ms
+        (bytes(), plan(), option::of(version())).prop_map(|(label, plan, begins_at_ms)| {
+            Target::Rollout {
+                label,
+                plan,
+                begins_at_ms,
+            }
         }),
     ];
     let draft = option::of(any::<i64>().prop_map(Revision::new));
     let versions = [(); 4].map(|()| option::of(version()));
     (bytes(), bytes(), bytes(), writes(), draft, versions, target).prop_map(
-        |(set, content, about, writes, draft, [base, rollback_to, expect, aborts], target)| Publish {
-            set,
-            content,
-            about,
-            base,
-            writes,
-            rollback_to,
-            draft,
-            expect,
-            aborts,
-            target,
+        |(set, content, about, writes, draft, [base, rollback_to, expect, aborts], target)| {
+            Publish {
+                set,
+                content,
+                about,
+                base,
+                writes,
+                rollback_to,
+                draft,
+                expect,
+                aborts,
+                target,
+            }
         },
     )
 }
 
 fn acknowledge() -> impl Strategy<Value = Acknowledge> {
-    let status = prop_oneof![Just(AckStatus::Applied), Just(AckStatus::Failed), Just(AckStatus::Rejected)];
+    let status = prop_oneof![
+        Just(AckStatus::Applied),
+        Just(AckStatus::Failed),
+        Just(AckStatus::Rejected)
+    ];
     (bytes(), bytes(), any::<i64>(), version(), status, bytes()).prop_map(
         |(set, client, lease, version, status, value)| Acknowledge {
             set,
@@ -126,45 +165,70 @@ fn acknowledge() -> impl Strategy<Value = Acknowledge> {
 fn configuration() -> impl Strategy<Value = Command> {
     let condition = (bytes(), expect()).prop_map(|(key, expect)| Condition { key, expect });
     let draft = option::of(any::<i64>().prop_map(Revision::new));
-    let edit = (bytes(), writes(), vec(condition, 0..3), draft)
-        .prop_map(|(set, writes, conditions, draft)| EditDraft { set, writes, conditions, draft });
-    let label = (bytes(), bytes(), option::of(version()), option::of(expect()))
-        .prop_map(|(set, label, version, expect)| MoveLabel { set, label, version, expect });
+    let edit = (bytes(), writes(), vec(condition, 0..3), draft).prop_map(
+        |(set, writes, conditions, draft)| EditDraft {
+            set,
+            writes,
+            conditions,
+            draft,
+        },
+    );
+    let label = (
+        bytes(),
+        bytes(),
+        option::of(version()),
+        option::of(expect()),
+    )
+        .prop_map(|(set, label, version, expect)| MoveLabel {
+            set,
+            label,
+            version,
+            expect,
+        });
     let action = prop_oneof![
         Just(RolloutAction::Pause),
         Just(RolloutAction::Resume),
         Just(RolloutAction::Abort),
         Just(RolloutAction::Promote)
     ];
-    let control =
-        (bytes(), version(), action).prop_map(|(set, version, action)| ControlRollout { set, version, action });
+    let control = (bytes(), version(), action).prop_map(|(set, version, action)| ControlRollout {
+        set,
+        version,
+        action,
+    });
     prop_oneof![
         edit.prop_map(Command::EditDraft),
         publish().prop_map(Command::Publish),
         label.prop_map(Command::MoveLabel),
         acknowledge().prop_map(Command::Acknowledge),
         control.prop_map(Command::ControlRollout),
-        (bytes(), any::<i64>())
-            .prop_map(|(set, written)| Command::EndWait(EndWait { set, written: Revision::new(written) })),
+        (bytes(), any::<i64>()).prop_map(|(set, written)| Command::EndWait(EndWait {
+            set,
+            written: Revision::new(written)
+        })),
     ]
 }
 
 fn campaign() -> impl Strategy<Value = Campaign> {
-    (bytes(), session(), bytes(), option::of(about())).prop_map(|(prefix, session, value, about)| Campaign {
-        prefix,
-        session,
-        value,
-        about,
-    })
+    (bytes(), session(), bytes(), option::of(about())).prop_map(
+        |(prefix, session, value, about)| Campaign {
+            prefix,
+            session,
+            value,
+            about,
+        },
+    )
 }
 
 fn proclaim() -> impl Strategy<Value = Proclaim> {
-    (bytes(), any::<i64>(), bytes(), option::of(about())).prop_map(|(prefix, term, value, about)| Proclaim {
-        prefix,
-        term: Revision::new(term),
-        value,
-        about,
-    })
+    (bytes(), any::<i64>(), bytes(), option::of(about())).prop_map(
+        |(prefix, term, value, about)| Proclaim {
+            prefix,
+            term: Revision::new(term),
+            value,
+            about,
+        },
+    )
 }
 
 fn about() -> impl Strategy<Value = ValueMetadata> {
@@ -172,9 +236,18 @@ fn about() -> impl Strategy<Value = ValueMetadata> {
 }
 
 fn once() -> impl Strategy<Value = Command> {
-    let command = option::of(prop_oneof![open().prop_map(Command::OpenSession), configuration()]);
-    (bytes(), any::<[u8; 16]>(), any::<i64>(), any::<i64>(), command).prop_map(
-        |(record, fingerprint, lease, ttl, command)| {
+    let command = option::of(prop_oneof![
+        open().prop_map(Command::OpenSession),
+        configuration()
+    ]);
+    (
+        bytes(),
+        any::<[u8; 16]>(),
+        any::<i64>(),
+        any::<i64>(),
+        command,
+    )
+        .prop_map(|(record, fingerprint, lease, ttl, command)| {
             Command::Idempotent(Idempotent {
                 record,
                 fingerprint,
@@ -182,13 +255,14 @@ fn once() -> impl Strategy<Value = Command> {
                 ttl,
                 command: command.map(Box::new),
             })
-        },
-    )
+        })
 }
 
 fn command() -> impl Strategy<Value = Command> {
-    let release =
-        (bytes(), option::of(any::<i64>())).prop_map(|(key, token)| Release { key, token: token.map(Revision::new) });
+    let release = (bytes(), option::of(any::<i64>())).prop_map(|(key, token)| Release {
+        key,
+        token: token.map(Revision::new),
+    });
     prop_oneof![
         open().prop_map(Command::OpenSession),
         open().prop_map(|open| OpenChosenSession { open }.into()),
@@ -197,8 +271,14 @@ fn command() -> impl Strategy<Value = Command> {
         configuration(),
         campaign().prop_map(Command::Campaign),
         proclaim().prop_map(Command::Proclaim),
-        (bytes(), bytes(), open(), vec(expect(), 0..3))
-            .prop_map(|(key, value, lease, expect)| Command::PutExpiring(PutExpiring { key, value, lease, expect })),
+        (bytes(), bytes(), open(), vec(expect(), 0..3)).prop_map(|(key, value, lease, expect)| {
+            Command::PutExpiring(PutExpiring {
+                key,
+                value,
+                lease,
+                expect,
+            })
+        }),
         once(),
     ]
 }
@@ -241,38 +321,78 @@ proptest! {
 #[test]
 fn the_binary_form_is_fixed() {
     let lease = LeaseId::new(0x1a2b);
-    let record = Some(SessionRecord { key: "s".into(), value: "r".into() });
-    let open = OpenSession { lease, ttl: 10, record };
+    let record = Some(SessionRecord {
+        key: "s".into(),
+        value: "r".into(),
+    });
+    let open = OpenSession {
+        lease,
+        ttl: 10,
+        record,
+    };
     let session = b"\x2b\x1a\0\0\0\0\0\0\x0a\0\0\0\0\0\0\0\x01\x01\0\0\0s\x01\0\0\0r";
     let form = |parts: &[&[u8]]| parts.concat();
 
     let opened = Command::OpenSession(open.clone());
     assert_eq!(opened.encode(), form(&[b"\x01", session]));
-    let campaign =
-        |session| Command::Campaign(Campaign { prefix: "l/".into(), session, value: "v".into(), about: None }).encode();
-    assert_eq!(campaign(Session::New(open)), form(&[b"\x14\x02\0\0\0l/\x01", session, b"\x01\0\0\0v\0"]));
+    let campaign = |session| {
+        Command::Campaign(Campaign {
+            prefix: "l/".into(),
+            session,
+            value: "v".into(),
+            about: None,
+        })
+        .encode()
+    };
+    assert_eq!(
+        campaign(Session::New(open)),
+        form(&[b"\x14\x02\0\0\0l/\x01", session, b"\x01\0\0\0v\0"])
+    );
     let existing = campaign(Session::Existing(lease));
-    assert_eq!(existing.as_ref(), b"\x14\x02\0\0\0l/\0\x2b\x1a\0\0\0\0\0\0\x01\0\0\0v\0");
+    assert_eq!(
+        existing.as_ref(),
+        b"\x14\x02\0\0\0l/\0\x2b\x1a\0\0\0\0\0\0\x01\0\0\0v\0"
+    );
     for (enqueue, form) in [
         (Enqueue::TryOnly, &b"\0"[..]),
         (Enqueue::Enqueue { waiting_max: None }, b"\x01"),
-        (Enqueue::Enqueue { waiting_max: Some(3) }, b"\x02\x03\0\0\0"),
+        (
+            Enqueue::Enqueue {
+                waiting_max: Some(3),
+            },
+            b"\x02\x03\0\0\0",
+        ),
     ] {
         assert_eq!(enqueue.encode(), form);
     }
-    let released = Command::Release(Release { key: "l/1".into(), token: Some(Revision::new(5)) });
-    assert_eq!(released.encode().as_ref(), b"\x03\x03\0\0\0l/1\x01\x05\0\0\0\0\0\0\0");
+    let released = Command::Release(Release {
+        key: "l/1".into(),
+        token: Some(Revision::new(5)),
+    });
+    assert_eq!(
+        released.encode().as_ref(),
+        b"\x03\x03\0\0\0l/1\x01\x05\0\0\0\0\0\0\0"
+    );
 }
 
 #[test]
 fn a_false_length_asks_for_no_memory() {
     let error = Command::decode(Bytes::from_static(b"\x03\xff\xff\xff\xff")).unwrap_err();
-    assert_eq!(error.to_string(), "malformed log entry: a field is longer than the rest");
+    assert_eq!(
+        error.to_string(),
+        "malformed log entry: a field is longer than the rest"
+    );
 }
 
 #[test]
 fn decoding_shares_memory() {
-    let encoded = Command::Release(Release { key: vec![7; 100].into(), token: None }).encode();
-    let Command::Release(decoded) = Command::decode(encoded.clone()).unwrap() else { panic!("a release") };
+    let encoded = Command::Release(Release {
+        key: vec![7; 100].into(),
+        token: None,
+    })
+    .encode();
+    let Command::Release(decoded) = Command::decode(encoded.clone()).unwrap() else {
+        panic!("a release")
+    };
     assert!(encoded.as_ptr_range().contains(&decoded.key.as_ptr()));
 }

@@ -1,9 +1,9 @@
 //! Acknowledgements: a client reports its result with a release.
 //!
-//! The last report of a client is a key on its session's lease, so a client whose session has ended no longer counts as
-//! running a release. While that session is open, no other session can report under the client's name. A rollout counts
-//! each client once, by a key that outlives the session: a client that fails, restarts and fails again is one failure.
-//! A repeated report changes nothing.
+//! The last report of a client is a key on its session's lease, so a client whose session has ended
+//! no longer counts as running a release. While that session is open, no other session can report
+//! under the client's name. A rollout counts each client once, by a key that outlives the session:
+//! a client that fails, restarts and fails again is one failure. A repeated report changes nothing.
 
 use bytes::Bytes;
 use model::{LeaseId, Revision, Right, wire};
@@ -32,7 +32,14 @@ pub struct Acknowledge {
     pub value: Bytes,
 }
 
-wire!(Acknowledge { set, client, lease, version, status, value });
+wire!(Acknowledge {
+    set,
+    client,
+    lease,
+    version,
+    status,
+    value
+});
 
 /// Result of a client with a release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,7 +92,10 @@ impl Acknowledge {
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission { right: Right::Acknowledge, owner: Owner::Participant(self.lease) }
+        RequiredPermission {
+            right: Right::Acknowledge,
+            owner: Owner::Participant(self.lease),
+        }
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<AckOutcome, L::Fault> {
@@ -98,11 +108,16 @@ impl Acknowledge {
         let key = below(&self.set, &[b"clients/", &*self.client].concat());
         let before = ledger.get(&key)?;
         // A key that another client wrote without a lease belongs to no session.
-        if let Some(other) = before.as_ref().filter(|kv| kv.lease.is_some() && kv.lease != self.lease) {
+        if let Some(other) = before
+            .as_ref()
+            .filter(|kv| kv.lease.is_some() && kv.lease != self.lease)
+        {
             return Ok(AckOutcome::Conflict { lease: other.lease });
         }
         let counted = self.count(ledger)?;
-        let same = before.as_ref().filter(|kv| kv.value == self.value && kv.lease == self.lease);
+        let same = before
+            .as_ref()
+            .filter(|kv| kv.value == self.value && kv.lease == self.lease);
         let revision = same.map_or(ledger.revision(), |kv| kv.mod_revision);
         let is_new = before.is_none();
         if revision == ledger.revision() {
@@ -115,11 +130,12 @@ impl Acknowledge {
         Ok(AckOutcome::Noted { revision, is_new })
     }
 
-    /// The rollout after this report, if the release is being rolled out and the client has not reported this before;
-    /// with the key that records the report.
+    /// The rollout after this report, if the release is being rolled out and the client has not
+    /// reported this before; with the key that records the report.
     fn count<L: Ledger>(&self, ledger: &mut L) -> Result<Option<(Bytes, RolloutUpdate)>, L::Fault> {
         let rollout = Rollout::read(ledger, &self.set)?;
-        let Some(mut rollout) = rollout.filter(|rollout| rollout.version == self.version && rollout.state.is_active())
+        let Some(mut rollout) =
+            rollout.filter(|rollout| rollout.version == self.version && rollout.state.is_active())
         else {
             return Ok(None);
         };
@@ -135,10 +151,15 @@ impl Acknowledge {
         }
         match self.status {
             AckStatus::Applied => rollout.applied = rollout.applied.saturating_add(1),
-            AckStatus::Failed | AckStatus::Rejected => rollout.failed = rollout.failed.saturating_add(1),
+            AckStatus::Failed | AckStatus::Rejected => {
+                rollout.failed = rollout.failed.saturating_add(1)
+            }
         }
         rollout.forgiven = rollout.forgiven.min(rollout.failed);
         rollout.advance();
-        Ok(Some((key, RolloutUpdate::read(rollout, ledger, &self.set)?)))
+        Ok(Some((
+            key,
+            RolloutUpdate::read(rollout, ledger, &self.set)?,
+        )))
     }
 }

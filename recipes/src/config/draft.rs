@@ -1,4 +1,5 @@
-//! Reads of a draft by commands: whether it has changed, and the changes that it loses when a release is reverted.
+//! Reads of a draft by commands: whether it has changed, and the changes that it loses when a
+//! release is reverted.
 
 use std::collections::BTreeSet;
 
@@ -13,19 +14,33 @@ use crate::Ledger;
 /// Longest name of an item that a command reverts, in bytes. Only other clients write longer names.
 const NAME_BYTES_MAX: usize = 2048;
 
-/// Whether nothing of the draft was written or deleted after `since`. A draft that is too large to be published counts
-/// as changed.
-pub(super) fn is_unchanged<L: Ledger>(ledger: &L, set: &[u8], since: Revision) -> Result<bool, L::Fault> {
+/// Whether nothing of the draft was written or deleted after `since`. A draft that is too large to
+/// be published counts as changed.
+pub(super) fn is_unchanged<L: Ledger>(
+    ledger: &L,
+    set: &[u8],
+    since: Revision,
+) -> Result<bool, L::Fault> {
     for key in [&b"schema"[..], REMOVED] {
-        if ledger.get(&below(set, key))?.is_some_and(|kv| kv.mod_revision > since) {
+        if ledger
+            .get(&below(set, key))?
+            .is_some_and(|kv| kv.mod_revision > since)
+        {
             return Ok(false);
         }
     }
     let mut bytes = 0;
     for folder in [&b"items/"[..], b"meta/"] {
-        let keys = ledger.read(&KeyRange::prefix(below(set, folder)), ITEMS_MAX + 1, BYTES_MAX - bytes)?;
+        let keys = ledger.read(
+            &KeyRange::prefix(below(set, folder)),
+            ITEMS_MAX + 1,
+            BYTES_MAX - bytes,
+        )?;
         bytes += keys.iter().map(|kv| kv.value.len()).sum::<usize>();
-        if keys.len() > ITEMS_MAX || bytes > BYTES_MAX || keys.iter().any(|kv| kv.mod_revision > since) {
+        if keys.len() > ITEMS_MAX
+            || bytes > BYTES_MAX
+            || keys.iter().any(|kv| kv.mod_revision > since)
+        {
             return Ok(false);
         }
     }
@@ -46,14 +61,25 @@ pub(super) struct DraftPart {
 impl DraftPart {
     /// A part without items.
     pub(super) fn read<L: Ledger>(ledger: &L, set: &[u8]) -> Result<Self, L::Fault> {
-        let schema = ledger.get(&below(set, b"schema"))?.and_then(|kv| String::from_utf8(kv.value.into()).ok());
-        let content = Content { schema, ..Content::default() };
-        Ok(Self { before: content.clone(), after: content, known: BTreeSet::new(), bytes: 0 })
+        let schema = ledger
+            .get(&below(set, b"schema"))?
+            .and_then(|kv| String::from_utf8(kv.value.into()).ok());
+        let content = Content {
+            schema,
+            ..Content::default()
+        };
+        Ok(Self {
+            before: content.clone(),
+            after: content,
+            known: BTreeSet::new(),
+            bytes: 0,
+        })
     }
 
-    /// Reverts the release `version`, whose changes are against `base`. It has no effect if another client has deleted
-    /// one of the two, or replaced it by one with too many changes. A draft that is too large to be published keeps all
-    /// changes. So the work has a bound, and no limit refuses the end of a rollout.
+    /// Reverts the release `version`, whose changes are against `base`. It has no effect if another
+    /// client has deleted one of the two, or replaced it by one with too many changes. A draft that
+    /// is too large to be published keeps all changes. So the work has a bound, and no limit
+    /// refuses the end of a rollout.
     pub(super) fn take_back<L: Ledger>(
         &mut self,
         ledger: &L,
@@ -62,9 +88,13 @@ impl DraftPart {
         base: u64,
     ) -> Result<TakenBack, L::Fault> {
         let content = |version| -> Result<Option<Content>, L::Fault> {
-            Ok(ledger.get(&release_key(set, version))?.and_then(|kv| Content::read(&kv.value)))
+            Ok(ledger
+                .get(&release_key(set, version))?
+                .and_then(|kv| Content::read(&kv.value)))
         };
-        let (Some(release), Some(base)) = (content(version)?, content(base)?) else { return Ok(TakenBack::default()) };
+        let (Some(release), Some(base)) = (content(version)?, content(base)?) else {
+            return Ok(TakenBack::default());
+        };
         let changed = release.difference(&base);
         if changed.len() > REVERTED_MAX || changed.iter().any(|key| key.len() > NAME_BYTES_MAX) {
             return Ok(TakenBack::default());
@@ -89,7 +119,11 @@ impl DraftPart {
         let item = ledger.get(&below(set, format!("items/{key}").as_bytes()))?;
         // Metadata without an item counts too, because a write reads the value that it replaces.
         let meta = ledger.get(&below(set, format!("meta/{key}").as_bytes()))?;
-        self.bytes += item.iter().chain(&meta).map(|kv| kv.value.len()).sum::<usize>();
+        self.bytes += item
+            .iter()
+            .chain(&meta)
+            .map(|kv| kv.value.len())
+            .sum::<usize>();
         if let Some(item) = item {
             let item = Item::of(&item, meta.as_ref());
             self.before.items.insert(key.to_owned(), item.clone());
@@ -98,11 +132,22 @@ impl DraftPart {
         Ok(())
     }
 
-    /// The necessary writes, followed by `more`. Each key is written once, and only existing keys are deleted.
-    pub(super) fn writes<L: Ledger>(&self, ledger: &L, set: &[u8], more: &[Write]) -> Result<Vec<Write>, L::Fault> {
+    /// The necessary writes, followed by `more`. Each key is written once, and only existing keys
+    /// are deleted.
+    pub(super) fn writes<L: Ledger>(
+        &self,
+        ledger: &L,
+        set: &[u8],
+        more: &[Write],
+    ) -> Result<Vec<Write>, L::Fault> {
         let later: BTreeSet<&Bytes> = more.iter().map(|write| &write.key).collect();
         let reverts = self.before.writes_to(&self.after, &ItemMeta::default());
-        let all = || reverts.iter().filter(|write| !later.contains(&write.key)).chain(more);
+        let all = || {
+            reverts
+                .iter()
+                .filter(|write| !later.contains(&write.key))
+                .chain(more)
+        };
         ledger.read_ahead(all().map(|write| below(set, &write.key)).collect())?;
         let mut writes = Vec::new();
         for write in all() {

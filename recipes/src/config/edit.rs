@@ -22,7 +22,12 @@ pub struct EditDraft {
     pub draft: Option<Revision>,
 }
 
-wire!(EditDraft { set, writes, conditions, draft });
+wire!(EditDraft {
+    set,
+    writes,
+    conditions,
+    draft
+});
 
 /// Outcome of [`EditDraft`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,16 +54,28 @@ impl EditDraft {
         if self.conditions.len() > WRITES_MAX {
             return Err(Invalid::TooMany);
         }
-        self.conditions.iter().try_for_each(|condition| check_draft_key(&self.set, &condition.key))?;
+        self.conditions
+            .iter()
+            .try_for_each(|condition| check_draft_key(&self.set, &condition.key))?;
         check_writes(&self.set, &self.writes)
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<EditOutcome, L::Fault> {
-        ledger.read_ahead(self.writes.iter().map(|write| below(&self.set, &write.key)).collect())?;
+        ledger.read_ahead(
+            self.writes
+                .iter()
+                .map(|write| below(&self.set, &write.key))
+                .collect(),
+        )?;
         for Condition { key, expect } in &self.conditions {
-            let current = ledger.get(&below(&self.set, key))?.map(|kv| kv.mod_revision);
+            let current = ledger
+                .get(&below(&self.set, key))?
+                .map(|kv| kv.mod_revision);
             if !expect.holds(current) {
-                return Ok(EditOutcome::Conflict { key: key.clone(), current: current.unwrap_or(Revision::ZERO) });
+                return Ok(EditOutcome::Conflict {
+                    key: key.clone(),
+                    current: current.unwrap_or(Revision::ZERO),
+                });
             }
         }
         if let Some(since) = self.draft
@@ -66,7 +83,8 @@ impl EditDraft {
         {
             return Ok(EditOutcome::DraftChanged);
         }
-        let (mut before, mut effective) = (Vec::new(), Vec::new());
+        let mut before = Vec::new();
+        let mut effective = Vec::new();
         for write in &self.writes {
             let present = ledger.get(&below(&self.set, &write.key))?;
             if write.value.is_some() || present.is_some() {

@@ -35,11 +35,14 @@ impl EndWait {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<WaitOutcome, L::Fault> {
-        let Some(timer) = rollout_timer::read(ledger, &self.set)?.filter(|kv| kv.mod_revision == self.written) else {
+        let Some(timer) =
+            rollout_timer::read(ledger, &self.set)?.filter(|kv| kv.mod_revision == self.written)
+        else {
             return Ok(WaitOutcome::Obsolete);
         };
         let meant = Timer::parse(&timer.value);
-        let rollout = Rollout::read(ledger, &self.set)?.filter(|rollout| meant.is_some() && rollout.timer() == meant);
+        let rollout = Rollout::read(ledger, &self.set)?
+            .filter(|rollout| meant.is_some() && rollout.timer() == meant);
         let Some(mut rollout) = rollout else {
             // Another client has deleted the rollout's key.
             rollout_timer::write(ledger, &self.set, Some(&timer), None)?;

@@ -6,8 +6,8 @@
 //! releases/<16 digits>    {"items":{"pool.size":{"value":"50","content_type":"text/plain"}},"schema":"{…}"}
 //! ```
 //!
-//! In a release, a value that is not UTF-8 is in base64, with `"base64":true` beside it. The schema is the text that
-//! was put.
+//! In a release, a value that is not UTF-8 is in base64, with `"base64":true` beside it. The schema
+//! is the text that was put.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,13 +22,20 @@ use super::write::Write;
 use crate::RecordBound;
 
 /// Bound of an item's metadata. It is low, because one command can read the metadata of all items.
-const META_BOUND: RecordBound = RecordBound { bytes: 4096, values: 16 };
+const META_BOUND: RecordBound = RecordBound {
+    bytes: 4096,
+    values: 16,
+};
 
-/// Number of characters of an author's name that the metadata keeps, so that it stays within its bound.
+/// Number of characters of an author's name that the metadata keeps, so that it stays within its
+/// bound.
 const AUTHOR_CHARS_MAX: usize = 512;
 
 /// Bound of a release. Each item has at most four values.
-const RELEASE_BOUND: RecordBound = RecordBound { bytes: usize::MAX, values: 5 * ITEMS_MAX };
+const RELEASE_BOUND: RecordBound = RecordBound {
+    bytes: usize::MAX,
+    values: 5 * ITEMS_MAX,
+};
 
 /// An item: bytes with a media type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +71,8 @@ pub struct Content {
     pub schema: Option<String>,
 }
 
-/// The items that a reverted release had changed. The draft has lost some of these changes and keeps the others.
+/// The items that a reverted release had changed. The draft has lost some of these changes and
+/// keeps the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TakenBack {
@@ -87,10 +95,23 @@ struct StoredItem {
 }
 
 impl From<Item> for StoredItem {
-    fn from(Item { value, content_type }: Item) -> Self {
+    fn from(
+        Item {
+            value,
+            content_type,
+        }: Item,
+    ) -> Self {
         match std::str::from_utf8(&value) {
-            Ok(text) => Self { value: text.to_owned(), base64: false, content_type },
-            Err(_) => Self { value: STANDARD.encode(&value), base64: true, content_type },
+            Ok(text) => Self {
+                value: text.to_owned(),
+                base64: false,
+                content_type,
+            },
+            Err(_) => Self {
+                value: STANDARD.encode(&value),
+                base64: true,
+                content_type,
+            },
         }
     }
 }
@@ -98,14 +119,28 @@ impl From<Item> for StoredItem {
 impl TryFrom<StoredItem> for Item {
     type Error = base64::DecodeError;
 
-    fn try_from(StoredItem { value, base64, content_type }: StoredItem) -> Result<Self, Self::Error> {
-        let value = if base64 { STANDARD.decode(value)?.into() } else { value.into() };
-        Ok(Self { value, content_type })
+    fn try_from(
+        StoredItem {
+            value,
+            base64,
+            content_type,
+        }: StoredItem,
+    ) -> Result<Self, Self::Error> {
+        let value = if base64 {
+            STANDARD.decode(value)?.into()
+        } else {
+            value.into()
+        };
+        Ok(Self {
+            value,
+            content_type,
+        })
     }
 }
 
 impl ItemMeta {
-    /// The metadata of `item`. A record that is older than the item describes a former item and counts as none.
+    /// The metadata of `item`. A record that is older than the item describes a former item and
+    /// counts as none.
     #[must_use]
     pub fn of(item: &KeyValue, meta: Option<&KeyValue>) -> Option<Self> {
         let meta = meta.filter(|meta| meta.mod_revision >= item.create_revision)?;
@@ -113,7 +148,9 @@ impl ItemMeta {
     }
 
     fn write(&self) -> Bytes {
-        serde_json::to_vec(self).expect("texts and numbers are always JSON").into()
+        serde_json::to_vec(self)
+            .expect("texts and numbers are always JSON")
+            .into()
     }
 }
 
@@ -122,26 +159,43 @@ impl Item {
     #[must_use]
     pub fn of(item: &KeyValue, meta: Option<&KeyValue>) -> Self {
         let content_type = ItemMeta::of(item, meta).and_then(|meta| meta.content_type);
-        Self { value: item.value.clone(), content_type }
+        Self {
+            value: item.value.clone(),
+            content_type,
+        }
     }
 }
 
 impl Write {
-    /// The writes that put an item into a draft. They use the media type of `item`, not that of `meta`.
+    /// The writes that put an item into a draft. They use the media type of `item`, not that of
+    /// `meta`.
     #[must_use]
     pub fn item(key: &str, item: &Item, meta: &ItemMeta) -> [Self; 2] {
         let author = meta.author.chars().take(AUTHOR_CHARS_MAX).collect();
-        let meta = ItemMeta { content_type: item.content_type.clone(), author, at_ms: meta.at_ms };
+        let meta = ItemMeta {
+            content_type: item.content_type.clone(),
+            author,
+            at_ms: meta.at_ms,
+        };
         [
-            Self { key: format!("items/{key}").into(), value: Some(item.value.clone()) },
-            Self { key: format!("meta/{key}").into(), value: Some(meta.write()) },
+            Self {
+                key: format!("items/{key}").into(),
+                value: Some(item.value.clone()),
+            },
+            Self {
+                key: format!("meta/{key}").into(),
+                value: Some(meta.write()),
+            },
         ]
     }
 
     /// The writes that delete an item from a draft.
     #[must_use]
     pub fn no_item(key: &str) -> [Self; 2] {
-        [format!("items/{key}"), format!("meta/{key}")].map(|key| Self { key: key.into(), value: None })
+        [format!("items/{key}"), format!("meta/{key}")].map(|key| Self {
+            key: key.into(),
+            value: None,
+        })
     }
 }
 
@@ -155,29 +209,38 @@ impl Content {
     /// The value of a release's key.
     #[must_use]
     pub fn write(&self) -> Bytes {
-        serde_json::to_vec(self).expect("texts are always JSON").into()
+        serde_json::to_vec(self)
+            .expect("texts are always JSON")
+            .into()
     }
 
     /// The writes that change a draft from this content to `after`. Equal items are not rewritten.
     #[must_use]
     pub fn writes_to(&self, after: &Self, meta: &ItemMeta) -> Vec<Write> {
-        let changed = self.difference(after).into_iter().flat_map(|key| match after.items.get(key) {
-            Some(item) => Write::item(key, item, meta),
-            None => Write::no_item(key),
-        });
+        let changed =
+            self.difference(after)
+                .into_iter()
+                .flat_map(|key| match after.items.get(key) {
+                    Some(item) => Write::item(key, item, meta),
+                    None => Write::no_item(key),
+                });
         let mut writes: Vec<Write> = changed.collect();
         if self.schema != after.schema {
-            writes.push(Write { key: "schema".into(), value: after.schema.clone().map(Bytes::from) });
+            writes.push(Write {
+                key: "schema".into(),
+                value: after.schema.clone().map(Bytes::from),
+            });
         }
         writes
     }
 
-    /// Reverts `release`, whose changes are against `base`, in this content of a draft: where the draft equals the
-    /// release, it gets the value of the base.
+    /// Reverts `release`, whose changes are against `base`, in this content of a draft: where the
+    /// draft equals the release, it gets the value of the base.
     pub fn take_back(&mut self, release: &Self, base: &Self) -> TakenBack {
         let mut taken_back = TakenBack::default();
         for key in release.difference(base) {
-            let (present, before) = (self.items.get(key), base.items.get(key));
+            let present = self.items.get(key);
+            let before = base.items.get(key);
             if present == release.items.get(key) {
                 taken_back.reverted.push(key.to_owned());
                 match before {
@@ -198,7 +261,9 @@ impl Content {
     #[must_use]
     pub fn difference<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a str> {
         let keys = self.items.keys().chain(other.items.keys());
-        keys.filter(|key| self.items.get(*key) != other.items.get(*key)).map(String::as_str).collect()
+        keys.filter(|key| self.items.get(*key) != other.items.get(*key))
+            .map(String::as_str)
+            .collect()
     }
 }
 
@@ -209,31 +274,71 @@ mod tests {
     use super::*;
 
     fn kv(value: &'static str, create: i64, modified: i64) -> KeyValue {
-        let (create_revision, mod_revision) = (Revision::new(create), Revision::new(modified));
-        KeyValue { value: value.into(), create_revision, mod_revision, ..KeyValue::default() }
+        let create_revision = Revision::new(create);
+        let mod_revision = Revision::new(modified);
+        KeyValue {
+            value: value.into(),
+            create_revision,
+            mod_revision,
+            ..KeyValue::default()
+        }
     }
 
     fn content(items: &[(&str, &str)], schema: Option<&str>) -> Content {
-        let item = |value: &str| Item { value: value.to_owned().into(), content_type: None };
-        let items = items.iter().map(|(key, value)| ((*key).to_owned(), item(value)));
-        Content { items: items.collect(), schema: schema.map(str::to_owned) }
+        let item = |value: &str| Item {
+            value: value.to_owned().into(),
+            content_type: None,
+        };
+        let items = items
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), item(value)));
+        Content {
+            items: items.collect(),
+            schema: schema.map(str::to_owned),
+        }
     }
 
     #[test]
     fn metadata_describes_only_its_own_item() {
-        let meta = kv(r#"{"content_type":"text/plain","author":"ann","at_ms":1}"#, 1, 5);
-        assert_eq!(Item::of(&kv("1", 5, 5), Some(&meta)).content_type.as_deref(), Some("text/plain"));
-        assert_eq!(Item::of(&kv("2", 5, 6), Some(&meta)).content_type.as_deref(), Some("text/plain"));
-        assert_eq!(Item::of(&kv("3", 7, 7), Some(&meta)).content_type, None, "it was deleted and made again");
+        let meta = kv(
+            r#"{"content_type":"text/plain","author":"ann","at_ms":1}"#,
+            1,
+            5,
+        );
+        assert_eq!(
+            Item::of(&kv("1", 5, 5), Some(&meta))
+                .content_type
+                .as_deref(),
+            Some("text/plain")
+        );
+        assert_eq!(
+            Item::of(&kv("2", 5, 6), Some(&meta))
+                .content_type
+                .as_deref(),
+            Some("text/plain")
+        );
+        assert_eq!(
+            Item::of(&kv("3", 7, 7), Some(&meta)).content_type,
+            None,
+            "it was deleted and made again"
+        );
     }
 
     #[test]
     fn a_release_is_read_as_it_was_written() {
         let mut written = content(&[("a", "1")], Some("{ }"));
-        let bytes = Item { value: Bytes::from_static(b"\xff"), content_type: Some("image/png".to_owned()) };
+        let bytes = Item {
+            value: Bytes::from_static(b"\xff"),
+            content_type: Some("image/png".to_owned()),
+        };
         written.items.insert("b".to_owned(), bytes);
         assert_eq!(Content::read(&written.write()), Some(written));
-        for value in [&b""[..], b"{}", b"[]", br#"{"items":{"a":{"value":"!","base64":true}}}"#] {
+        for value in [
+            &b""[..],
+            b"{}",
+            b"[]",
+            br#"{"items":{"a":{"value":"!","base64":true}}}"#,
+        ] {
             assert_eq!(Content::read(value), None);
         }
     }
@@ -241,8 +346,14 @@ mod tests {
     #[test]
     fn a_draft_becomes_another_by_its_differences() {
         let draft = content(&[("a", "1"), ("b", "1"), ("c", "1")], Some("{}"));
-        let writes = draft.writes_to(&content(&[("a", "1"), ("b", "2"), ("d", "1")], None), &ItemMeta::default());
-        let keys: Vec<_> = writes.iter().map(|write| (&*write.key, write.value.is_some())).collect();
+        let writes = draft.writes_to(
+            &content(&[("a", "1"), ("b", "2"), ("d", "1")], None),
+            &ItemMeta::default(),
+        );
+        let keys: Vec<_> = writes
+            .iter()
+            .map(|write| (&*write.key, write.value.is_some()))
+            .collect();
         let expected: [(&[u8], bool); 7] = [
             (b"items/b", true),
             (b"meta/b", true),
@@ -257,19 +368,51 @@ mod tests {
 
     #[test]
     fn a_draft_loses_reverted_changes_and_keeps_its_edits() {
-        let base = content(&[("same", "1"), ("changed", "1"), ("gone", "1"), ("edited", "1"), ("back", "1")], None);
-        let release =
-            content(&[("same", "1"), ("changed", "2"), ("new", "2"), ("edited", "2"), ("back", "2")], Some("{}"));
+        let base = content(
+            &[
+                ("same", "1"),
+                ("changed", "1"),
+                ("gone", "1"),
+                ("edited", "1"),
+                ("back", "1"),
+            ],
+            None,
+        );
+        let release = content(
+            &[
+                ("same", "1"),
+                ("changed", "2"),
+                ("new", "2"),
+                ("edited", "2"),
+                ("back", "2"),
+            ],
+            Some("{}"),
+        );
         let mut draft = release.clone();
-        for (key, value) in [("same", "3"), ("edited", "3"), ("back", "1"), ("other", "3")] {
+        for (key, value) in [
+            ("same", "3"),
+            ("edited", "3"),
+            ("back", "1"),
+            ("other", "3"),
+        ] {
             draft.items.extend(content(&[(key, value)], None).items);
         }
         let taken_back = draft.take_back(&release, &base);
         assert_eq!(
             (taken_back.reverted, taken_back.kept),
-            (vec!["changed".to_owned(), "gone".to_owned(), "new".to_owned()], vec!["edited".to_owned()])
+            (
+                vec!["changed".to_owned(), "gone".to_owned(), "new".to_owned()],
+                vec!["edited".to_owned()]
+            )
         );
-        let expected = [("same", "3"), ("changed", "1"), ("gone", "1"), ("edited", "3"), ("back", "1"), ("other", "3")];
+        let expected = [
+            ("same", "3"),
+            ("changed", "1"),
+            ("gone", "1"),
+            ("edited", "3"),
+            ("back", "1"),
+            ("other", "3"),
+        ];
         assert_eq!(draft, content(&expected, None));
     }
 }

@@ -8,14 +8,15 @@ use crate::invalid::{Invalid, check_key};
 /// Maximum number of writes of one command.
 pub const WRITES_MAX: usize = 20_000;
 
-/// Maximum number of items of a draft that can be published. Other commands wait while the draft is compared.
+/// Maximum number of items of a draft that can be published. Other commands wait while the draft is
+/// compared.
 pub const ITEMS_MAX: usize = WRITES_MAX / 2;
 
 /// Maximum sum of the sizes of a draft's values in bytes.
 pub const BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Maximum number of items in which a reverted release differs from its base. Other commands wait while the draft
-/// loses these changes.
+/// Maximum number of items in which a reverted release differs from its base. Other commands wait
+/// while the draft loses these changes.
 pub const REVERTED_MAX: usize = 2000;
 
 /// The default label, which clients follow if they name none.
@@ -43,8 +44,8 @@ pub fn version_of_release(key: &[u8]) -> Option<u64> {
     number(&key[start..])
 }
 
-/// The decimal number in the value of a label or of `latest`. A number that another client wrote may exceed all
-/// releases.
+/// The decimal number in the value of a label or of `latest`. A number that another client wrote
+/// may exceed all releases.
 #[must_use]
 pub fn number(value: &[u8]) -> Option<u64> {
     let number: u64 = std::str::from_utf8(value).ok()?.parse().ok()?;
@@ -71,9 +72,20 @@ pub(super) fn acks_prefix(set: &[u8], version: u64) -> Bytes {
 }
 
 /// The base of a new release for `label`: the release that the label names, or else `live`.
-pub(super) fn base<L: Ledger>(ledger: &L, set: &[u8], label: Option<&Bytes>) -> Result<Option<u64>, L::Fault> {
-    for label in label.map(|label| &label[..]).into_iter().chain([LIVE.as_bytes()]) {
-        if let Some(version) = ledger.get(&label_key(set, label))?.and_then(|kv| number(&kv.value)) {
+pub(super) fn base<L: Ledger>(
+    ledger: &L,
+    set: &[u8],
+    label: Option<&Bytes>,
+) -> Result<Option<u64>, L::Fault> {
+    for label in label
+        .map(|label| &label[..])
+        .into_iter()
+        .chain([LIVE.as_bytes()])
+    {
+        if let Some(version) = ledger
+            .get(&label_key(set, label))?
+            .and_then(|kv| number(&kv.value))
+        {
             return Ok(Some(version));
         }
     }

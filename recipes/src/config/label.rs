@@ -22,7 +22,12 @@ pub struct MoveLabel {
     pub expect: Option<Expect>,
 }
 
-wire!(MoveLabel { set, label, version, expect });
+wire!(MoveLabel {
+    set,
+    label,
+    version,
+    expect
+});
 
 /// Outcome of [`MoveLabel`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,14 +61,22 @@ impl MoveLabel {
         let key = label_key(&self.set, &self.label);
         let present = ledger.get(&key)?;
         let written = present.as_ref().map(|kv| kv.mod_revision);
-        if self.expect.as_ref().is_some_and(|expect| !expect.holds(written)) {
-            return Ok(LabelOutcome::Conflict { current: written.unwrap_or(Revision::ZERO) });
+        if self
+            .expect
+            .as_ref()
+            .is_some_and(|expect| !expect.holds(written))
+        {
+            return Ok(LabelOutcome::Conflict {
+                current: written.unwrap_or(Revision::ZERO),
+            });
         }
         let rollout = Rollout::read(ledger, &self.set)?;
-        if let Some(rollout) =
-            rollout.filter(|rollout| rollout.state.is_active() && rollout.label.as_bytes() == self.label)
+        if let Some(rollout) = rollout
+            .filter(|rollout| rollout.state.is_active() && rollout.label.as_bytes() == self.label)
         {
-            return Ok(LabelOutcome::RolloutActive { version: rollout.version });
+            return Ok(LabelOutcome::RolloutActive {
+                version: rollout.version,
+            });
         }
         let is_new = present.is_none();
         match self.version {

@@ -15,13 +15,15 @@
 //! /_timers<set>                     the time for which a rollout waits, if it does
 //! ```
 //!
-//! - A release is a key, not a revision of other keys, so compaction does not affect it. Its number is assigned when
-//!   the command is applied, one more than that of the previous release. A release is never rewritten.
-//! - Items, release, label and rollout change in one revision, so clients that follow the set see all of a change or
-//!   nothing.
-//! - The proposer composes the metadata of releases and clients, which is not interpreted here. Numbers, labels and the
-//!   state of a rollout are decided here, from the keys alone. There is no clock: a rollout advances when clients
-//!   report, when an operator resumes it, or when the leader proposes that a time has passed.
+//! - A release is a key, not a revision of other keys, so compaction does not affect it. Its number
+//!   is assigned when the command is applied, one more than that of the previous release. A release
+//!   is never rewritten.
+//! - Items, release, label and rollout change in one revision, so clients that follow the set see
+//!   all of a change or nothing.
+//! - The proposer composes the metadata of releases and clients, which is not interpreted here.
+//!   Numbers, labels and the state of a rollout are decided here, from the keys alone. There is no
+//!   clock: a rollout advances when clients report, when an operator resumes it, or when the leader
+//!   proposes that a time has passed.
 //! - A reverted release also leaves the draft, in the same revision (`draft.rs`).
 
 mod ack;
@@ -43,7 +45,8 @@ pub use end_rollout_wait::{EndWait, WaitOutcome};
 pub use item::{Content, Item, ItemMeta, TakenBack};
 pub(crate) use keys::timer_key;
 pub use keys::{
-    BYTES_MAX, ITEMS_MAX, LIVE, REVERTED_MAX, TIMERS, WRITES_MAX, about_key, number, release_key, version_of_release,
+    BYTES_MAX, ITEMS_MAX, LIVE, REVERTED_MAX, TIMERS, WRITES_MAX, about_key, number, release_key,
+    version_of_release,
 };
 pub use label::{LabelOutcome, MoveLabel};
 pub use publish::{Publish, PublishOutcome, Target};

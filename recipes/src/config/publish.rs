@@ -1,7 +1,9 @@
-//! Publishing: one revision creates the release, updates the draft, and moves the label or begins a rollout.
+//! Publishing: one revision creates the release, updates the draft, and moves the label or begins a
+//! rollout.
 //!
-//! The proposer has read a draft or releases, composed the new release and validated it. If the draft or the label has
-//! changed since, the release is refused, so the published content is always the validated one.
+//! The proposer has read a draft or releases, composed the new release and validated it. If the
+//! draft or the label has changed since, the release is refused, so the published content is always
+//! the validated one.
 
 use bytes::Bytes;
 use model::{LeaseId, Revision, Right, wire};
@@ -30,8 +32,8 @@ pub struct Publish {
     pub content: Bytes,
     /// Metadata of the release; not interpreted here.
     pub about: Bytes,
-    /// The release that its changes are against: the one that its label names, or else `live`. If that is another one
-    /// by now, the command is refused.
+    /// The release that its changes are against: the one that its label names, or else `live`. If
+    /// that is another one by now, the command is refused.
     pub base: Option<u64>,
     /// Changes of the draft in the same revision.
     pub writes: Vec<Write>,
@@ -47,7 +49,18 @@ pub struct Publish {
     pub target: Target,
 }
 
-wire!(Publish { set, content, about, base, writes, rollback_to, draft, expect, aborts, target });
+wire!(Publish {
+    set,
+    content,
+    about,
+    base,
+    writes,
+    rollback_to,
+    draft,
+    expect,
+    aborts,
+    target
+});
 
 /// Use of a new release.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,8 +75,8 @@ pub enum Target {
         label: Bytes,
         /// The steps.
         plan: Plan,
-        /// Start time in milliseconds since 1970; `None` begins at once. Only with a start time may the plan have no
-        /// steps.
+        /// Start time in milliseconds since 1970; `None` begins at once. Only with a start time may
+        /// the plan have no steps.
         begins_at_ms: Option<u64>,
     },
 }
@@ -104,8 +117,8 @@ impl Target {
         }
     }
 
-    /// Whether an active rollout prevents it. There is at most one rollout at a time, and only the rollout moves its
-    /// label.
+    /// Whether an active rollout prevents it. There is at most one rollout at a time, and only the
+    /// rollout moves its label.
     #[must_use]
     pub fn waits_for(&self, rollout: &Rollout) -> bool {
         let is_in_the_way = match self {
@@ -125,7 +138,11 @@ impl Publish {
             check_name(&self.set, b"labels/", label)?;
         }
         match &self.target {
-            Target::Rollout { plan, begins_at_ms: None, .. } if plan.steps.is_empty() => Err(Invalid::BadPlan),
+            Target::Rollout {
+                plan,
+                begins_at_ms: None,
+                ..
+            } if plan.steps.is_empty() => Err(Invalid::BadPlan),
             Target::Rollout { plan, .. } => plan.check(),
             Target::Kept | Target::Label(_) => Ok(()),
         }
@@ -151,14 +168,20 @@ impl Publish {
         Ok(PublishOutcome::Conflict { latest })
     }
 
-    fn refusal<L: Ledger>(&self, ledger: &L, earlier: Option<&Rollout>) -> Result<Option<PublishOutcome>, L::Fault> {
+    fn refusal<L: Ledger>(
+        &self,
+        ledger: &L,
+        earlier: Option<&Rollout>,
+    ) -> Result<Option<PublishOutcome>, L::Fault> {
         let latest = latest(ledger, &self.set)?;
         if self.expect.is_some_and(|expected| expected != latest) {
             return Ok(Some(PublishOutcome::Conflict { latest }));
         }
         let in_the_way = earlier.filter(|rollout| self.target.waits_for(rollout));
         if let Some(rollout) = in_the_way.filter(|rollout| self.aborts != Some(rollout.version)) {
-            return Ok(Some(PublishOutcome::RolloutActive { version: rollout.version }));
+            return Ok(Some(PublishOutcome::RolloutActive {
+                version: rollout.version,
+            }));
         }
         let is_unchanged = match self.draft {
             Some(since) => is_unchanged(ledger, &self.set, since)?,
@@ -168,10 +191,18 @@ impl Publish {
         Ok((!is_current).then_some(PublishOutcome::Outdated))
     }
 
-    fn publish<L: Ledger>(&self, ledger: &mut L, version: u64, earlier: Option<Rollout>) -> Result<(), L::Fault> {
+    fn publish<L: Ledger>(
+        &self,
+        ledger: &mut L,
+        version: u64,
+        earlier: Option<Rollout>,
+    ) -> Result<(), L::Fault> {
         let set = &self.set;
         let mut draft = DraftPart::read(ledger, set)?;
-        let forgotten = earlier.as_ref().map(|rollout| rollout.forgotten.clone()).unwrap_or_default();
+        let forgotten = earlier
+            .as_ref()
+            .map(|rollout| rollout.forgotten.clone())
+            .unwrap_or_default();
         let mut aborted = earlier.filter(|rollout| self.target.waits_for(rollout));
         if let Some(rollout) = &mut aborted {
             (rollout.state, rollout.is_baking) = (RolloutState::Aborted, false);
@@ -189,7 +220,11 @@ impl Publish {
         let timer = rollout_timer::read(ledger, set)?;
         write_all(ledger, set, &writes)?;
         let decimal = Bytes::from(version.to_string());
-        ledger.put(release_key(set, version), self.content.clone(), LeaseId::NONE)?;
+        ledger.put(
+            release_key(set, version),
+            self.content.clone(),
+            LeaseId::NONE,
+        )?;
         ledger.put(about_key(set, version), self.about.clone(), LeaseId::NONE)?;
         ledger.put(below(set, b"latest"), decimal.clone(), LeaseId::NONE)?;
         if let Target::Label(label) = &self.target {
@@ -204,9 +239,19 @@ impl Publish {
 
     /// The rollout that begins with the release `version`, if there is one.
     fn rollout(&self, version: u64, forgotten: String) -> Option<Rollout> {
-        let Target::Rollout { label, plan, begins_at_ms } = &self.target else { return None };
+        let Target::Rollout {
+            label,
+            plan,
+            begins_at_ms,
+        } = &self.target
+        else {
+            return None;
+        };
         let label = String::from_utf8_lossy(label).into_owned();
         let rollout = Rollout::new(version, label, self.base, plan.clone(), *begins_at_ms);
-        Some(Rollout { forgotten, ..rollout })
+        Some(Rollout {
+            forgotten,
+            ..rollout
+        })
     }
 }

@@ -1,8 +1,9 @@
 //! Rollouts: a release reaches clients in steps, and their reports decide how it continues.
 //!
-//! The state is one key, a JSON document for all to read. It changes in the log entry of a client's report, of an
-//! operator's command, or of the end of a wait, so all members compute the same state. Whether a client belongs to a
-//! step is not decided here, but by the member that serves it, from the plan and the client's name and labels alone.
+//! The state is one key, a JSON document for all to read. It changes in the log entry of a client's
+//! report, of an operator's command, or of the end of a wait, so all members compute the same
+//! state. Whether a client belongs to a step is not decided here, but by the member that serves it,
+//! from the plan and the client's name and labels alone.
 
 use std::collections::BTreeMap;
 
@@ -21,30 +22,37 @@ use crate::{Ledger, RecordBound};
 /// Maximum number of a plan's steps, and of a step's labels.
 const PARTS_MAX: usize = 64;
 
-/// Maximum size of all selectors of a plan in bytes. Each report rewrites the rollout, and each stream then parses it.
+/// Maximum size of all selectors of a plan in bytes. Each report rewrites the rollout, and each
+/// stream then parses it.
 const SELECTORS_BYTES_MAX: usize = 16 * 1024;
 
 /// Size of a label in a selector, beside its name and its value.
 const LABEL_BYTES: usize = 8;
 
-/// Number of earlier rollouts' acknowledgements that are deleted with each new one. Two for each new one, so that their
-/// number falls.
+/// Number of earlier rollouts' acknowledgements that are deleted with each new one. Two for each
+/// new one, so that their number falls.
 const FORGOTTEN_MAX: usize = 2;
 
-/// Size in bytes of acknowledgements after which a command deletes no more of them. Other clients can write large ones.
+/// Size in bytes of acknowledgements after which a command deletes no more of them. Other clients
+/// can write large ones.
 const FORGOTTEN_BYTES_MAX: usize = 1024 * 1024;
 
 /// Maximum size of the fields before a rollout's `step`. The label is the only long one.
 const HEAD_BYTES_MAX: usize = 2048;
 
-/// Bound of a rollout. The largest one has 64 steps with their selectors, and the keys of the items of two releases.
-const ROLLOUT_BOUND: RecordBound = RecordBound { bytes: usize::MAX, values: 32 * 1024 };
+/// Bound of a rollout. The largest one has 64 steps with their selectors, and the keys of the items
+/// of two releases.
+const ROLLOUT_BOUND: RecordBound = RecordBound {
+    bytes: usize::MAX,
+    values: 32 * 1024,
+};
 
 /// Plan of a rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The steps in order; each adds its clients to those of the earlier ones. Without steps the label moves at once.
-    /// If no step reaches all clients, the rollout is ready after the last one, and waits for an operator.
+    /// The steps in order; each adds its clients to those of the earlier ones. Without steps the
+    /// label moves at once. If no step reaches all clients, the rollout is ready after the last
+    /// one, and waits for an operator.
     pub steps: Vec<Step>,
     /// Reaction to too many failures.
     pub on_failure: OnFailure,
@@ -58,7 +66,8 @@ pub struct Step {
     /// Clients that get the release with this step.
     #[serde(flatten)]
     pub scope: Scope,
-    /// Number of clients, over all steps, that must have applied the release before the next step begins; at least 1.
+    /// Number of clients, over all steps, that must have applied the release before the next step
+    /// begins; at least 1.
     pub min_acks: u32,
     /// Time in milliseconds for which that number must have been reached.
     pub bake_ms: u32,
@@ -66,7 +75,12 @@ pub struct Step {
     pub max_failures: u32,
 }
 
-wire!(Step { scope, min_acks, bake_ms, max_failures });
+wire!(Step {
+    scope,
+    min_acks,
+    bake_ms,
+    max_failures
+});
 
 /// Clients of a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,8 +131,8 @@ pub struct Rollout {
     pub version: u64,
     /// The label that will name it.
     pub label: String,
-    /// The release that its changes are against; `None` if it was the first. Clients use it until the rollout reaches
-    /// them.
+    /// The release that its changes are against; `None` if it was the first. Clients use it until
+    /// the rollout reaches them.
     pub base: Option<u64>,
     /// Start time in milliseconds since 1970; `None` when it has begun.
     pub begins_at_ms: Option<u64>,
@@ -128,8 +142,8 @@ pub struct Rollout {
     pub step: usize,
     /// Whether the step only waits for its bake time.
     pub is_baking: bool,
-    /// Whether all steps have ended, but none reaches all clients. An operator decides whether the others get the
-    /// release.
+    /// Whether all steps have ended, but none reaches all clients. An operator decides whether the
+    /// others get the release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_ready: bool,
     /// Number of clients that applied the release.
@@ -141,12 +155,12 @@ pub struct Rollout {
     /// The plan.
     #[serde(flatten)]
     pub plan: Plan,
-    /// The reverted changes, if it was rolled back or aborted. The first release of a set has no base, so the draft
-    /// keeps all of it.
+    /// The reverted changes, if it was rolled back or aborted. The first release of a set has no
+    /// base, so the draft keeps all of it.
     #[serde(flatten)]
     pub taken_back: TakenBack,
-    /// The first key, relative to the set, that may be an acknowledgement of an earlier rollout; all before it are
-    /// deleted.
+    /// The first key, relative to the set, that may be an acknowledgement of an earlier rollout;
+    /// all before it are deleted.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub forgotten: String,
 }
@@ -159,10 +173,14 @@ struct Head {
 }
 
 impl Head {
-    /// Parses only the beginning of a value. Clients can write large ones, and each member examines every event.
+    /// Parses only the beginning of a value. Clients can write large ones, and each member examines
+    /// every event.
     fn parse(value: &[u8]) -> Option<Self> {
         const NEXT: &[u8] = br#","step":"#;
-        let end = value.windows(NEXT.len()).take(HEAD_BYTES_MAX).position(|text| text == NEXT)?;
+        let end = value
+            .windows(NEXT.len())
+            .take(HEAD_BYTES_MAX)
+            .position(|text| text == NEXT)?;
         serde_json::from_slice(&[&value[..end], b"}"].concat()).ok()
     }
 }
@@ -179,8 +197,14 @@ pub(super) struct RolloutUpdate {
 
 impl RolloutState {
     /// All states, in the order of their numbers.
-    pub const ALL: [Self; 6] =
-        [Self::Running, Self::Paused, Self::Halted, Self::Completed, Self::RolledBack, Self::Aborted];
+    pub const ALL: [Self; 6] = [
+        Self::Running,
+        Self::Paused,
+        Self::Halted,
+        Self::Completed,
+        Self::RolledBack,
+        Self::Aborted,
+    ];
 
     /// Its name in documents.
     #[must_use]
@@ -211,8 +235,13 @@ impl RolloutState {
             return None;
         }
         let now = Head::parse(&event.kv.value)?;
-        let before = event.previous.as_ref().and_then(|previous| Head::parse(&previous.value));
-        before.is_none_or(|before| before != now).then_some(now.state)
+        let before = event
+            .previous
+            .as_ref()
+            .and_then(|previous| Head::parse(&previous.value));
+        before
+            .is_none_or(|before| before != now)
+            .then_some(now.state)
     }
 }
 
@@ -227,20 +256,37 @@ impl Plan {
         };
         let size = |step: &Step| match &step.scope {
             Scope::Percent(_) => 0,
-            Scope::Selector(labels) => labels.iter().map(|(name, value)| LABEL_BYTES + name.len() + value.len()).sum(),
+            Scope::Selector(labels) => labels
+                .iter()
+                .map(|(name, value)| LABEL_BYTES + name.len() + value.len())
+                .sum(),
         };
         let is_small = self.steps.iter().map(size).sum::<usize>() <= SELECTORS_BYTES_MAX;
         let is_plan = self.steps.len() <= PARTS_MAX && is_small && self.steps.iter().all(fits);
-        if is_plan { Ok(()) } else { Err(Invalid::BadPlan) }
+        if is_plan {
+            Ok(())
+        } else {
+            Err(Invalid::BadPlan)
+        }
     }
 
     fn reaches_all(&self) -> bool {
-        self.steps.is_empty() || self.steps.iter().any(|step| step.scope == Scope::Percent(100))
+        self.steps.is_empty()
+            || self
+                .steps
+                .iter()
+                .any(|step| step.scope == Scope::Percent(100))
     }
 }
 
 impl Rollout {
-    pub(crate) fn new(version: u64, label: String, base: Option<u64>, plan: Plan, begins_at_ms: Option<u64>) -> Self {
+    pub(crate) fn new(
+        version: u64,
+        label: String,
+        base: Option<u64>,
+        plan: Plan,
+        begins_at_ms: Option<u64>,
+    ) -> Self {
         Self {
             version,
             label,
@@ -271,19 +317,28 @@ impl Rollout {
     #[must_use]
     pub fn steps_begun(&self) -> &[Step] {
         let has_begun = self.state.is_active() && self.begins_at_ms.is_none();
-        self.plan.steps.get(..=self.step).filter(|_| has_begun).unwrap_or_default()
+        self.plan
+            .steps
+            .get(..=self.step)
+            .filter(|_| has_begun)
+            .unwrap_or_default()
     }
 
     pub(crate) fn read<L: Ledger>(ledger: &L, set: &[u8]) -> Result<Option<Self>, L::Fault> {
-        Ok(ledger.get(&below(set, b"rollout"))?.and_then(|kv| Self::parse(&kv.value)))
+        Ok(ledger
+            .get(&below(set, b"rollout"))?
+            .and_then(|kv| Self::parse(&kv.value)))
     }
 
     /// The value that [`Self::parse`] reads.
     pub(crate) fn write_out(&self) -> Bytes {
-        serde_json::to_vec(self).expect("a rollout is numbers and texts").into()
+        serde_json::to_vec(self)
+            .expect("a rollout is numbers and texts")
+            .into()
     }
 
-    /// Writes the rollout, its label if it has just been completed, and its timer, which was `timer`.
+    /// Writes the rollout, its label if it has just been completed, and its timer, which was
+    /// `timer`.
     pub(super) fn write<L: Ledger>(
         &self,
         ledger: &mut L,
@@ -306,24 +361,44 @@ impl Rollout {
     }
 
     /// Reverts its changes in the draft, because it was rolled back or aborted.
-    pub(super) fn leave<L: Ledger>(&mut self, ledger: &L, set: &[u8], draft: &mut DraftPart) -> Result<(), L::Fault> {
+    pub(super) fn leave<L: Ledger>(
+        &mut self,
+        ledger: &L,
+        set: &[u8],
+        draft: &mut DraftPart,
+    ) -> Result<(), L::Fault> {
         if let Some(base) = self.base {
             self.taken_back = draft.take_back(ledger, set, self.version, base)?;
         }
         Ok(())
     }
 
-    /// Up to `most` acknowledgements of earlier rollouts, to be deleted. The limit keeps a single command from deleting
-    /// all of them.
-    pub(super) fn forget<L: Ledger>(&mut self, ledger: &L, set: &[u8], most: usize) -> Result<Vec<Bytes>, L::Fault> {
-        let (start, end) = (below(set, self.forgotten.as_bytes().max(b"acks/")), acks_prefix(set, self.version));
+    /// Up to `most` acknowledgements of earlier rollouts, to be deleted. The limit keeps a single
+    /// command from deleting all of them.
+    pub(super) fn forget<L: Ledger>(
+        &mut self,
+        ledger: &L,
+        set: &[u8],
+        most: usize,
+    ) -> Result<Vec<Bytes>, L::Fault> {
+        let start = below(set, self.forgotten.as_bytes().max(b"acks/"));
+        let end = acks_prefix(set, self.version);
         if start == end {
             return Ok(Vec::new());
         }
-        let acks = ledger.read(&KeyRange::Span { start, end: end.clone() }, most, FORGOTTEN_BYTES_MAX)?;
+        let acks = ledger.read(
+            &KeyRange::Span {
+                start,
+                end: end.clone(),
+            },
+            most,
+            FORGOTTEN_BYTES_MAX,
+        )?;
         let bytes: usize = acks.iter().map(|kv| kv.value.len()).sum();
         let next = match acks.last() {
-            Some(last) if acks.len() == most || bytes > FORGOTTEN_BYTES_MAX => below(&last.key, b"\0"),
+            Some(last) if acks.len() == most || bytes > FORGOTTEN_BYTES_MAX => {
+                below(&last.key, b"\0")
+            }
             _ => end,
         };
         self.forgotten = String::from_utf8_lossy(&next[set.len()..]).into_owned();
@@ -333,9 +408,23 @@ impl Rollout {
     /// The timer that it needs, if it waits for a time.
     pub(super) fn timer(&self) -> Option<Timer> {
         let is_running = self.state == RolloutState::Running;
-        let bake = || self.plan.steps.get(self.step).filter(|_| self.is_baking).map(|step| Wait::ForMs(step.bake_ms));
-        let wait = self.begins_at_ms.map(Wait::UntilMs).or_else(bake).filter(|_| is_running)?;
-        Some(Timer { version: self.version, step: self.step, wait })
+        let bake = || {
+            self.plan
+                .steps
+                .get(self.step)
+                .filter(|_| self.is_baking)
+                .map(|step| Wait::ForMs(step.bake_ms))
+        };
+        let wait = self
+            .begins_at_ms
+            .map(Wait::UntilMs)
+            .or_else(bake)
+            .filter(|_| is_running)?;
+        Some(Timer {
+            version: self.version,
+            step: self.step,
+            wait,
+        })
     }
 
     /// Ends its wait.
@@ -350,7 +439,9 @@ impl Rollout {
     pub(super) fn advance(&mut self) {
         self.is_baking = false;
         while self.state == RolloutState::Running && self.begins_at_ms.is_none() {
-            let Some(step) = self.plan.steps.get(self.step) else { return self.end_step() };
+            let Some(step) = self.plan.steps.get(self.step) else {
+                return self.end_step();
+            };
             if self.failed.saturating_sub(self.forgiven) > step.max_failures {
                 self.state = match self.plan.on_failure {
                     OnFailure::Halt => RolloutState::Halted,
@@ -380,21 +471,35 @@ impl Rollout {
 
 impl RolloutUpdate {
     /// Reads the keys that change with a rollout's new state.
-    pub(super) fn read<L: Ledger>(mut rollout: Rollout, ledger: &mut L, set: &[u8]) -> Result<Self, L::Fault> {
+    pub(super) fn read<L: Ledger>(
+        mut rollout: Rollout,
+        ledger: &mut L,
+        set: &[u8],
+    ) -> Result<Self, L::Fault> {
         let mut writes = Vec::new();
-        if matches!(rollout.state, RolloutState::RolledBack | RolloutState::Aborted) {
+        if matches!(
+            rollout.state,
+            RolloutState::RolledBack | RolloutState::Aborted
+        ) {
             let mut draft = DraftPart::read(ledger, set)?;
             rollout.leave(ledger, set, &mut draft)?;
             writes = draft.writes(ledger, set, &[])?;
         }
         let forgotten = rollout.forget(ledger, set, FORGOTTEN_MAX)?;
-        Ok(Self { rollout, timer: rollout_timer::read(ledger, set)?, forgotten, draft: writes })
+        Ok(Self {
+            rollout,
+            timer: rollout_timer::read(ledger, set)?,
+            forgotten,
+            draft: writes,
+        })
     }
 
     /// Writes them all.
     pub(super) fn write<L: Ledger>(&self, ledger: &mut L, set: &[u8]) -> Result<(), L::Fault> {
         write_all(ledger, set, &self.draft)?;
-        self.forgotten.iter().try_for_each(|key| ledger.delete(key))?;
+        self.forgotten
+            .iter()
+            .try_for_each(|key| ledger.delete(key))?;
         self.rollout.write(ledger, set, self.timer.as_ref())
     }
 }

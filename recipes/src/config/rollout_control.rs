@@ -1,6 +1,7 @@
 //! Commands of operators: pause, resume, promote and abort a rollout.
 //!
-//! Each names the release that it means, so a late command cannot affect the next rollout. Repeating one is safe.
+//! Each names the release that it means, so a late command cannot affect the next rollout.
+//! Repeating one is safe.
 
 use bytes::Bytes;
 use model::{Right, wire};
@@ -22,7 +23,11 @@ pub struct ControlRollout {
     pub action: RolloutAction,
 }
 
-wire!(ControlRollout { set, version, action });
+wire!(ControlRollout {
+    set,
+    version,
+    action
+});
 
 /// Commands for a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +36,8 @@ pub enum RolloutAction {
     Pause,
     /// Continues it, and accepts the failures so far.
     Resume,
-    /// Ends it: all clients return to the release that the label names, and the draft loses the changes of the release.
+    /// Ends it: all clients return to the release that the label names, and the draft loses the
+    /// changes of the release.
     Abort,
     /// Ends it: all clients get the release now.
     Promote,
@@ -62,7 +68,9 @@ impl ControlRollout {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ControlOutcome, L::Fault> {
-        let Some(before) = Rollout::read(ledger, &self.set)? else { return Ok(ControlOutcome::NoRollout) };
+        let Some(before) = Rollout::read(ledger, &self.set)? else {
+            return Ok(ControlOutcome::NoRollout);
+        };
         if before.version != self.version {
             return Ok(ControlOutcome::Another(before));
         }
@@ -78,7 +86,10 @@ impl ControlRollout {
         if !before.state.is_active() {
             return Ok(ControlOutcome::Ended(before));
         }
-        let mut rollout = Rollout { state: wanted, ..before };
+        let mut rollout = Rollout {
+            state: wanted,
+            ..before
+        };
         match self.action {
             RolloutAction::Resume => rollout.forgiven = rollout.failed,
             RolloutAction::Promote => rollout.begins_at_ms = None,

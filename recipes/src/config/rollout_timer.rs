@@ -4,10 +4,10 @@
 //! /_timers<set>    {"version":42,"step":1,"for_ms":600000}         or "until_ms", since 1970; steps are counted from 0
 //! ```
 //!
-//! Recipes have no clock. A waiting rollout writes a timer beside those of all other sets, where the leader finds it.
-//! When the time has passed by the leader's clock, the leader proposes the end of the wait and names the timer that it
-//! has read, so a timer that was set again in the meantime keeps running. Members manage these keys, so publishing
-//! needs no right to them.
+//! Recipes have no clock. A waiting rollout writes a timer beside those of all other sets, where
+//! the leader finds it. When the time has passed by the leader's clock, the leader proposes the end
+//! of the wait and names the timer that it has read, so a timer that was set again in the meantime
+//! keeps running. Members manage these keys, so publishing needs no right to them.
 
 use bytes::Bytes;
 use model::{KeyValue, LeaseId};
@@ -55,8 +55,8 @@ pub(super) fn read<L: Ledger>(ledger: &mut L, set: &[u8]) -> Result<Option<KeyVa
     ledger.as_member(|ledger| ledger.get(&timer_key(set)))
 }
 
-/// Sets the timer of a set to the wait of its rollout. `before` is the present key. An unchanged timer is not
-/// rewritten, so it keeps running.
+/// Sets the timer of a set to the wait of its rollout. `before` is the present key. An unchanged
+/// timer is not rewritten, so it keeps running.
 pub(super) fn write<L: Ledger>(
     ledger: &mut L,
     set: &[u8],

@@ -1,4 +1,5 @@
-//! The effects of each command on the keys, case by case, and random histories against a model without keys.
+//! The effects of each command on the keys, case by case, and random histories against a model
+//! without keys.
 
 mod model_tests;
 mod rollouts;
@@ -24,18 +25,38 @@ pub(super) fn value(store: &MemoryLedger, key: &str) -> Option<String> {
 }
 
 pub(super) fn write(key: &str, value: Option<&str>) -> Write {
-    Write { key: key.to_owned().into(), value: value.map(|value| value.to_owned().into()) }
+    Write {
+        key: key.to_owned().into(),
+        value: value.map(|value| value.to_owned().into()),
+    }
 }
 
-pub(super) fn edit(store: &mut MemoryLedger, writes: Vec<Write>, conditions: Vec<Condition>) -> EditOutcome {
-    store.run(EditDraft { set: set(), writes, conditions, draft: None })
+pub(super) fn edit(
+    store: &mut MemoryLedger,
+    writes: Vec<Write>,
+    conditions: Vec<Condition>,
+) -> EditOutcome {
+    store.run(EditDraft {
+        set: set(),
+        writes,
+        conditions,
+        draft: None,
+    })
 }
 
 /// Content with items that have no media types.
 pub(super) fn content(items: &[(&str, &str)]) -> Content {
-    let item = |value: &str| Item { value: value.to_owned().into(), content_type: None };
-    let items = items.iter().map(|(key, value)| ((*key).to_owned(), item(value)));
-    Content { items: items.collect(), schema: None }
+    let item = |value: &str| Item {
+        value: value.to_owned().into(),
+        content_type: None,
+    };
+    let items = items
+        .iter()
+        .map(|(key, value)| ((*key).to_owned(), item(value)));
+    Content {
+        items: items.collect(),
+        schema: None,
+    }
 }
 
 /// A release without items, based on the live release of these tests' stores.
@@ -58,18 +79,47 @@ pub(super) fn publish(store: &mut MemoryLedger, publish: Publish) -> PublishOutc
     store.run(publish)
 }
 
-pub(super) fn ack(store: &mut MemoryLedger, client: &str, version: u64, status: AckStatus) -> AckOutcome {
+pub(super) fn ack(
+    store: &mut MemoryLedger,
+    client: &str,
+    version: u64,
+    status: AckStatus,
+) -> AckOutcome {
     let value = Bytes::from(format!("{version} {status:?}"));
-    let ack = Acknowledge { set: set(), client: client.to_owned().into(), lease: LEASE, version, status, value };
+    let ack = Acknowledge {
+        set: set(),
+        client: client.to_owned().into(),
+        lease: LEASE,
+        version,
+        status,
+        value,
+    };
     store.run(ack)
 }
 
-pub(super) fn control(store: &mut MemoryLedger, version: u64, action: RolloutAction) -> ControlOutcome {
-    store.run(ControlRollout { set: set(), version, action })
+pub(super) fn control(
+    store: &mut MemoryLedger,
+    version: u64,
+    action: RolloutAction,
+) -> ControlOutcome {
+    store.run(ControlRollout {
+        set: set(),
+        version,
+        action,
+    })
 }
 
-pub(super) fn move_label(store: &mut MemoryLedger, version: Option<u64>, expect: Option<Expect>) -> LabelOutcome {
-    let label = MoveLabel { set: set(), label: "live".into(), version, expect };
+pub(super) fn move_label(
+    store: &mut MemoryLedger,
+    version: Option<u64>,
+    expect: Option<Expect>,
+) -> LabelOutcome {
+    let label = MoveLabel {
+        set: set(),
+        label: "live".into(),
+        version,
+        expect,
+    };
     store.run(label)
 }
 
@@ -78,14 +128,27 @@ pub(super) fn rollout(store: &MemoryLedger) -> Rollout {
     rollout.expect("there is a rollout")
 }
 
-/// A plan with two steps: one acknowledgement for the first, three for the second, one failure allowed.
+/// A plan with two steps: one acknowledgement for the first, three for the second, one failure
+/// allowed.
 pub(super) fn plan(on_failure: OnFailure) -> Plan {
-    let step = |percent, min_acks| Step { scope: Scope::Percent(percent), min_acks, bake_ms: 0, max_failures: 1 };
-    Plan { steps: vec![step(10, 1), step(100, 3)], on_failure }
+    let step = |percent, min_acks| Step {
+        scope: Scope::Percent(percent),
+        min_acks,
+        bake_ms: 0,
+        max_failures: 1,
+    };
+    Plan {
+        steps: vec![step(10, 1), step(100, 3)],
+        on_failure,
+    }
 }
 
 pub(super) fn to_rollout(on_failure: OnFailure) -> Publish {
-    release(Target::Rollout { label: "live".into(), plan: plan(on_failure), begins_at_ms: None })
+    release(Target::Rollout {
+        label: "live".into(),
+        plan: plan(on_failure),
+        begins_at_ms: None,
+    })
 }
 
 /// The timer of the set, and the revision at which it was set.
@@ -95,7 +158,10 @@ pub(super) fn timer(store: &MemoryLedger) -> Option<(Revision, Timer)> {
 }
 
 pub(super) fn end_wait(store: &mut MemoryLedger, written: Revision) -> WaitOutcome {
-    store.run(EndWait { set: set(), written })
+    store.run(EndWait {
+        set: set(),
+        written,
+    })
 }
 
 /// A store with a session and a live first release.
@@ -107,34 +173,63 @@ fn live() -> MemoryLedger {
 fn live_with(items: &[(&str, &str)]) -> MemoryLedger {
     let mut store = MemoryLedger::default();
     assert!(store.grant(LEASE, 10));
-    let writes = items.iter().map(|(key, value)| write(&format!("items/{key}"), Some(value)));
+    let writes = items
+        .iter()
+        .map(|(key, value)| write(&format!("items/{key}"), Some(value)));
     let first = Publish {
         content: content(items).write(),
         base: None,
         writes: writes.collect(),
         ..release(Target::Label("live".into()))
     };
-    assert_eq!(publish(&mut store, first), PublishOutcome::Published { version: 1 });
+    assert_eq!(
+        publish(&mut store, first),
+        PublishOutcome::Published { version: 1 }
+    );
     store
 }
 
 /// Begins a rollout of these items, which are also in the draft.
 fn roll_out(store: &mut MemoryLedger, on_failure: OnFailure, items: &[(&str, &str)]) {
-    let writes = items.iter().map(|(key, value)| write(&format!("items/{key}"), Some(value))).collect();
-    let release = Publish { content: content(items).write(), writes, ..to_rollout(on_failure) };
-    assert!(matches!(publish(store, release), PublishOutcome::Published { .. }));
+    let writes = items
+        .iter()
+        .map(|(key, value)| write(&format!("items/{key}"), Some(value)))
+        .collect();
+    let release = Publish {
+        content: content(items).write(),
+        writes,
+        ..to_rollout(on_failure)
+    };
+    assert!(matches!(
+        publish(store, release),
+        PublishOutcome::Published { .. }
+    ));
 }
 
 #[test]
 fn an_edit_is_one_revision() {
     let mut store = MemoryLedger::default();
-    let writes = vec![write("items/a", Some("1")), write("meta/a", Some("m")), write("items/b", None)];
+    let writes = vec![
+        write("items/a", Some("1")),
+        write("meta/a", Some("m")),
+        write("items/b", None),
+    ];
     let before = store.latest();
-    assert_eq!(edit(&mut store, writes, vec![]), EditOutcome::Edited { before: vec![Revision::ZERO; 3] });
+    assert_eq!(
+        edit(&mut store, writes, vec![]),
+        EditOutcome::Edited {
+            before: vec![Revision::ZERO; 3]
+        }
+    );
     assert_eq!(store.latest(), before.next());
     assert_eq!(value(&store, "items/a").as_deref(), Some("1"));
     let written = store.latest();
-    assert_eq!(edit(&mut store, vec![write("items/a", None)], vec![]), EditOutcome::Edited { before: vec![written] });
+    assert_eq!(
+        edit(&mut store, vec![write("items/a", None)], vec![]),
+        EditOutcome::Edited {
+            before: vec![written]
+        }
+    );
     assert_eq!(value(&store, "items/a"), None);
 }
 
@@ -153,22 +248,49 @@ fn an_edit_happens_only_as_expected() {
     ];
     for (expect, holds) in cases {
         let mut store = store.clone();
-        let condition = Condition { key: "items/a".into(), expect: expect.clone() };
-        let outcome = edit(&mut store, vec![write("items/a", Some("2"))], vec![condition]);
-        let conflict = EditOutcome::Conflict { key: "items/a".into(), current: now };
+        let condition = Condition {
+            key: "items/a".into(),
+            expect: expect.clone(),
+        };
+        let outcome = edit(
+            &mut store,
+            vec![write("items/a", Some("2"))],
+            vec![condition],
+        );
+        let conflict = EditOutcome::Conflict {
+            key: "items/a".into(),
+            current: now,
+        };
         assert_eq!(outcome == conflict, !holds, "{expect:?}");
-        assert_eq!(value(&store, "items/a").as_deref(), Some(if holds { "2" } else { "1" }));
+        assert_eq!(
+            value(&store, "items/a").as_deref(),
+            Some(if holds { "2" } else { "1" })
+        );
     }
 }
 
 #[test]
 fn only_a_draft_can_be_edited() {
-    let edit_of = |writes| EditDraft { set: set(), writes, conditions: vec![], draft: None };
+    let edit_of = |writes| EditDraft {
+        set: set(),
+        writes,
+        conditions: vec![],
+        draft: None,
+    };
     let check = |key: &str| edit_of(vec![write(key, None)]).check();
     for key in ["items/a", "items/a/b", "meta/a", "schema"] {
         assert_eq!(check(key), Ok(()), "{key}");
     }
-    for key in ["", "items/", "meta/", "removed", "releases/0000000000000001", "latest", "labels/live", "rollout"] {
+    for key in [
+        "",
+        "items/",
+        "meta/",
+        "removed",
+        "releases/0000000000000001",
+        "latest",
+        "labels/live",
+        "rollout",
+    ] {
         assert_eq!(check(key), Err(Invalid::BadName), "{key}");
     }
     let twice = vec![write("schema", None), write("schema", Some("x"))];
@@ -181,13 +303,28 @@ fn a_release_is_a_key_written_once() {
     let first = value(&store, "releases/0000000000000001");
     // Another client lowers `latest`.
     store.put_all([(below(SET, b"latest"), "0".into(), LeaseId::NONE)]);
-    let again = Publish { content: "other".into(), ..release(Target::Kept) };
-    assert_eq!(publish(&mut store, again), PublishOutcome::Published { version: 2 });
+    let again = Publish {
+        content: "other".into(),
+        ..release(Target::Kept)
+    };
+    assert_eq!(
+        publish(&mut store, again),
+        PublishOutcome::Published { version: 2 }
+    );
     assert_eq!(value(&store, "releases/0000000000000001"), first);
     assert_eq!(value(&store, "latest").as_deref(), Some("2"));
-    assert_eq!(value(&store, "labels/live").as_deref(), Some("1"), "a release that is only kept moves no label");
-    store.put_all((3..=1003).map(|version| (release_key(SET, version), Bytes::new(), LeaseId::NONE)));
-    assert_eq!(publish(&mut store, release(Target::Kept)), PublishOutcome::Conflict { latest: 2 });
+    assert_eq!(
+        value(&store, "labels/live").as_deref(),
+        Some("1"),
+        "a release that is only kept moves no label"
+    );
+    store.put_all(
+        (3..=1003).map(|version| (release_key(SET, version), Bytes::new(), LeaseId::NONE)),
+    );
+    assert_eq!(
+        publish(&mut store, release(Target::Kept)),
+        PublishOutcome::Conflict { latest: 2 }
+    );
 }
 
 #[test]
@@ -195,23 +332,49 @@ fn a_release_and_all_that_belongs_to_it_is_one_revision() {
     let mut store = live();
     let before = store.latest();
     let writes = vec![write("items/a", Some("1")), write("schema", Some("{}"))];
-    publish(&mut store, Publish { writes, ..release(Target::Label("live".into())) });
+    publish(
+        &mut store,
+        Publish {
+            writes,
+            ..release(Target::Label("live".into()))
+        },
+    );
     assert_eq!(store.latest(), before.next());
     let range = KeyRange::prefix(set());
-    let written = store.range(&range).filter(|kv| kv.mod_revision == store.latest());
-    let keys: Vec<_> = written.map(|kv| String::from_utf8_lossy(&kv.key[SET.len()..]).into_owned()).collect();
-    let expected =
-        ["about/0000000000000002", "items/a", "labels/live", "latest", "releases/0000000000000002", "schema"];
+    let written = store
+        .range(&range)
+        .filter(|kv| kv.mod_revision == store.latest());
+    let keys: Vec<_> = written
+        .map(|kv| String::from_utf8_lossy(&kv.key[SET.len()..]).into_owned())
+        .collect();
+    let expected = [
+        "about/0000000000000002",
+        "items/a",
+        "labels/live",
+        "latest",
+        "releases/0000000000000002",
+        "schema",
+    ];
     assert_eq!(keys, expected);
 }
 
 #[test]
 fn the_published_content_is_the_validated_one() {
     let mut store = live();
-    edit(&mut store, vec![write("items/a", Some("1")), write("items/b", Some("1"))], vec![]);
-    let of_draft = Publish { draft: Some(store.latest()), ..release(Target::Kept) };
+    edit(
+        &mut store,
+        vec![write("items/a", Some("1")), write("items/b", Some("1"))],
+        vec![],
+    );
+    let of_draft = Publish {
+        draft: Some(store.latest()),
+        ..release(Target::Kept)
+    };
     let mut untouched = store.clone();
-    assert_eq!(publish(&mut untouched, of_draft.clone()), PublishOutcome::Published { version: 2 });
+    assert_eq!(
+        publish(&mut untouched, of_draft.clone()),
+        PublishOutcome::Published { version: 2 }
+    );
     for writes in [
         vec![write("items/a", Some("1"))],
         vec![write("items/b", None)],
@@ -222,14 +385,27 @@ fn the_published_content_is_the_validated_one() {
         let mut changed = store.clone();
         edit(&mut changed, writes.clone(), vec![]);
         let before = changed.clone();
-        assert_eq!(publish(&mut changed, of_draft.clone()), PublishOutcome::Outdated, "{writes:?}");
-        let edit = EditDraft { set: set(), writes, conditions: vec![], draft: of_draft.draft };
+        assert_eq!(
+            publish(&mut changed, of_draft.clone()),
+            PublishOutcome::Outdated,
+            "{writes:?}"
+        );
+        let edit = EditDraft {
+            set: set(),
+            writes,
+            conditions: vec![],
+            draft: of_draft.draft,
+        };
         assert_eq!(changed.run(edit), EditOutcome::DraftChanged);
         assert_eq!(changed, before);
     }
     let mut moved = store.clone();
     publish(&mut moved, release(Target::Label("live".into())));
-    assert_eq!(publish(&mut moved, of_draft), PublishOutcome::Outdated, "its changes are against another release");
+    assert_eq!(
+        publish(&mut moved, of_draft),
+        PublishOutcome::Outdated,
+        "its changes are against another release"
+    );
 }
 
 /// Other commands wait while a draft is compared.
@@ -240,9 +416,18 @@ fn a_draft_with_too_many_items_cannot_be_published() {
     store.put_all(items.map(|key| (key, Bytes::new(), LeaseId::NONE)));
     let publish_now = |store: &mut MemoryLedger| {
         let draft = Some(store.latest());
-        publish(store, Publish { draft, ..release(Target::Kept) })
+        publish(
+            store,
+            Publish {
+                draft,
+                ..release(Target::Kept)
+            },
+        )
     };
-    assert_eq!(publish_now(&mut store), PublishOutcome::Published { version: 2 });
+    assert_eq!(
+        publish_now(&mut store),
+        PublishOutcome::Published { version: 2 }
+    );
     store.put_all([(below(SET, b"items/more"), Bytes::new(), LeaseId::NONE)]);
     assert_eq!(publish_now(&mut store), PublishOutcome::Outdated);
 }
@@ -250,64 +435,132 @@ fn a_draft_with_too_many_items_cannot_be_published() {
 #[test]
 fn a_release_follows_the_one_that_was_meant() {
     let mut store = live();
-    let after = |expect| Publish { expect: Some(expect), ..release(Target::Kept) };
-    assert_eq!(publish(&mut store, after(0)), PublishOutcome::Conflict { latest: 1 });
-    assert_eq!(publish(&mut store, after(1)), PublishOutcome::Published { version: 2 });
-    assert_eq!(publish(&mut store, after(1)), PublishOutcome::Conflict { latest: 2 });
+    let after = |expect| Publish {
+        expect: Some(expect),
+        ..release(Target::Kept)
+    };
+    assert_eq!(
+        publish(&mut store, after(0)),
+        PublishOutcome::Conflict { latest: 1 }
+    );
+    assert_eq!(
+        publish(&mut store, after(1)),
+        PublishOutcome::Published { version: 2 }
+    );
+    assert_eq!(
+        publish(&mut store, after(1)),
+        PublishOutcome::Conflict { latest: 2 }
+    );
 }
 
 #[test]
 fn a_label_names_an_existing_release() {
     let mut store = live();
     publish(&mut store, release(Target::Kept));
-    assert_eq!(move_label(&mut store, Some(3), None), LabelOutcome::NoSuchRelease);
+    assert_eq!(
+        move_label(&mut store, Some(3), None),
+        LabelOutcome::NoSuchRelease
+    );
     let moved = store.latest();
     assert_eq!(
         move_label(&mut store, Some(2), Some(Expect::Absent)),
-        LabelOutcome::Conflict { current: Revision::new(2) }
+        LabelOutcome::Conflict {
+            current: Revision::new(2)
+        }
     );
-    assert_eq!(move_label(&mut store, Some(2), Some(Expect::Present)), LabelOutcome::Moved { is_new: false });
+    assert_eq!(
+        move_label(&mut store, Some(2), Some(Expect::Present)),
+        LabelOutcome::Moved { is_new: false }
+    );
     assert_eq!(store.latest(), moved.next());
     let moved = store.latest();
-    assert_eq!(move_label(&mut store, Some(2), None), LabelOutcome::Moved { is_new: false });
+    assert_eq!(
+        move_label(&mut store, Some(2), None),
+        LabelOutcome::Moved { is_new: false }
+    );
     assert_eq!(store.latest(), moved, "a repetition changes nothing");
-    assert_eq!(move_label(&mut store, None, None), LabelOutcome::Moved { is_new: false });
+    assert_eq!(
+        move_label(&mut store, None, None),
+        LabelOutcome::Moved { is_new: false }
+    );
     assert_eq!(value(&store, "labels/live"), None);
 }
 
 #[test]
 fn invalid_commands_are_refused_in_any_state() {
     let plan_of = |scope, min_acks| Plan {
-        steps: vec![Step { scope, min_acks, bake_ms: 0, max_failures: 0 }],
+        steps: vec![Step {
+            scope,
+            min_acks,
+            bake_ms: 0,
+            max_failures: 0,
+        }],
         on_failure: OnFailure::Halt,
     };
     let no_labels = Scope::Selector(std::collections::BTreeMap::new());
     for plan in [
-        Plan { steps: vec![], on_failure: OnFailure::Halt },
+        Plan {
+            steps: vec![],
+            on_failure: OnFailure::Halt,
+        },
         plan_of(Scope::Percent(0), 1),
         plan_of(Scope::Percent(101), 1),
         plan_of(Scope::Percent(1), 0),
         plan_of(no_labels, 1),
     ] {
-        let publish = release(Target::Rollout { label: "live".into(), plan, begins_at_ms: None });
+        let publish = release(Target::Rollout {
+            label: "live".into(),
+            plan,
+            begins_at_ms: None,
+        });
         assert_eq!(publish.check(), Err(Invalid::BadPlan));
     }
     for label in ["", "a/b"] {
-        assert_eq!(release(Target::Label(label.into())).check(), Err(Invalid::BadName), "{label}");
+        assert_eq!(
+            release(Target::Label(label.into())).check(),
+            Err(Invalid::BadName),
+            "{label}"
+        );
     }
     for set in ["", "no-slash"] {
-        assert!(Publish { set: set.into(), ..release(Target::Kept) }.check().is_err(), "{set}");
+        assert!(
+            Publish {
+                set: set.into(),
+                ..release(Target::Kept)
+            }
+            .check()
+            .is_err(),
+            "{set}"
+        );
     }
 }
 
 #[test]
 fn foreign_values_break_nothing() {
     let mut store = live();
-    for (key, value) in [("latest", "x"), ("labels/live", "\u{0}"), ("rollout", "{}"), ("items/", "odd")] {
-        store.put_all([(below(SET, key.as_bytes()), value.to_owned().into(), LeaseId::NONE)]);
+    for (key, value) in [
+        ("latest", "x"),
+        ("labels/live", "\u{0}"),
+        ("rollout", "{}"),
+        ("items/", "odd"),
+    ] {
+        store.put_all([(
+            below(SET, key.as_bytes()),
+            value.to_owned().into(),
+            LeaseId::NONE,
+        )]);
     }
-    let release = Publish { base: None, ..to_rollout(OnFailure::Halt) };
-    assert_eq!(publish(&mut store, release), PublishOutcome::Published { version: 2 });
+    let release = Publish {
+        base: None,
+        ..to_rollout(OnFailure::Halt)
+    };
+    assert_eq!(
+        publish(&mut store, release),
+        PublishOutcome::Published { version: 2 }
+    );
     store.put_all([(release_key(SET, 2), "odd".into(), LeaseId::NONE)]);
-    assert!(matches!(control(&mut store, 2, RolloutAction::Abort), ControlOutcome::Done(_)));
+    assert!(matches!(
+        control(&mut store, 2, RolloutAction::Abort),
+        ControlOutcome::Done(_)
+    ));
 }

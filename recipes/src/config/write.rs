@@ -9,7 +9,8 @@ use super::keys::{WRITES_MAX, below};
 use crate::Ledger;
 use crate::invalid::{Invalid, check_key};
 
-/// The key that is written whenever a command deletes something from a draft, so that its revision shows the deletion.
+/// The key that is written whenever a command deletes something from a draft, so that its revision
+/// shows the deletion.
 pub(super) const REMOVED: &[u8] = b"removed";
 
 /// A change of one key of a draft: an item, its metadata, or the schema.
@@ -59,15 +60,21 @@ impl Expect {
         match self {
             Self::Absent => current.is_none(),
             Self::Present => current.is_some(),
-            Self::WrittenAt(revisions) => current.is_some_and(|current| revisions.contains(&current)),
-            Self::NotWrittenAt(revisions) => current.is_none_or(|current| !revisions.contains(&current)),
+            Self::WrittenAt(revisions) => {
+                current.is_some_and(|current| revisions.contains(&current))
+            }
+            Self::NotWrittenAt(revisions) => {
+                current.is_none_or(|current| !revisions.contains(&current))
+            }
         }
     }
 }
 
 /// Checks that a key belongs to the draft; an edit may write nothing else of a set.
 pub(super) fn check_draft_key(set: &[u8], key: &Bytes) -> Result<(), Invalid> {
-    let is_item = [&b"items/"[..], b"meta/"].iter().any(|folder| key.starts_with(folder) && key.len() > folder.len());
+    let is_item = [&b"items/"[..], b"meta/"]
+        .iter()
+        .any(|folder| key.starts_with(folder) && key.len() > folder.len());
     if !is_item && key != "schema" {
         return Err(Invalid::BadName);
     }
@@ -78,9 +85,15 @@ pub(super) fn check_writes(set: &[u8], writes: &[Write]) -> Result<(), Invalid> 
     if writes.len() > WRITES_MAX {
         return Err(Invalid::TooMany);
     }
-    writes.iter().try_for_each(|write| check_draft_key(set, &write.key))?;
+    writes
+        .iter()
+        .try_for_each(|write| check_draft_key(set, &write.key))?;
     let distinct: BTreeSet<&Bytes> = writes.iter().map(|write| &write.key).collect();
-    if distinct.len() == writes.len() { Ok(()) } else { Err(Invalid::WrittenTwice) }
+    if distinct.len() == writes.len() {
+        Ok(())
+    } else {
+        Err(Invalid::WrittenTwice)
+    }
 }
 
 /// Executes `writes`. The keys that they delete must exist.
@@ -99,7 +112,8 @@ pub(super) fn write_all<'w, L: Ledger>(
             has_deleted = true;
         }
     }
-    // A deletion that frees space is not refused because of this note. Nothing can be published meanwhile.
+    // A deletion that frees space is not refused because of this note. Nothing can be published
+    // meanwhile.
     if has_deleted && ledger.has_space() {
         ledger.put(below(set, REMOVED), Bytes::new(), LeaseId::NONE)?;
     }

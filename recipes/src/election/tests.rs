@@ -1,5 +1,5 @@
-//! Elections against the known mistakes of other services, and random histories in which commands and plain
-//! transactions run side by side.
+//! Elections against the known mistakes of other services, and random histories in which commands
+//! and plain transactions run side by side.
 
 use model::{KeyRange, LeaseId};
 use proptest::collection::vec;
@@ -24,7 +24,12 @@ fn with_leases(count: i64) -> MemoryLedger {
 }
 
 fn candidate(id: i64, value: &'static str) -> Campaign {
-    Campaign { prefix: ELECTION.into(), session: Session::Existing(lease(id)), value: value.into(), about: None }
+    Campaign {
+        prefix: ELECTION.into(),
+        session: Session::Existing(lease(id)),
+        value: value.into(),
+        about: None,
+    }
 }
 
 fn campaign(ledger: &mut MemoryLedger, campaign: Campaign) -> ClaimOutcome {
@@ -32,7 +37,12 @@ fn campaign(ledger: &mut MemoryLedger, campaign: Campaign) -> ClaimOutcome {
 }
 
 fn proclaim(ledger: &mut MemoryLedger, term: Revision, value: &'static str) -> ProclaimOutcome {
-    let proclaim = Proclaim { prefix: ELECTION.into(), term, value: value.into(), about: None };
+    let proclaim = Proclaim {
+        prefix: ELECTION.into(),
+        term,
+        value: value.into(),
+        about: None,
+    };
     ledger.run(proclaim)
 }
 
@@ -40,7 +50,9 @@ fn proclaim(ledger: &mut MemoryLedger, term: Revision, value: &'static str) -> P
 #[track_caller]
 fn queued(outcome: &ClaimOutcome) -> (Claimed, bool) {
     match outcome {
-        ClaimOutcome::Claimed { claim, is_new } if claim.status == (ClaimStatus::Queued { ahead: 1 }) => {
+        ClaimOutcome::Claimed { claim, is_new }
+            if claim.status == (ClaimStatus::Queued { ahead: 1 }) =>
+        {
             (claim.clone(), *is_new)
         }
         other => panic!("{other:?}"),
@@ -56,7 +68,10 @@ fn term(outcome: &ClaimOutcome) -> Revision {
 }
 
 fn about(value: &'static str) -> Option<ValueMetadata> {
-    Some(ValueMetadata { prefix: RECORDS.into(), value: value.into() })
+    Some(ValueMetadata {
+        prefix: RECORDS.into(),
+        value: value.into(),
+    })
 }
 
 fn key_of(id: i64) -> Bytes {
@@ -64,7 +79,12 @@ fn key_of(id: i64) -> Bytes {
 }
 
 fn value_of(ledger: &MemoryLedger, key: &Bytes) -> Bytes {
-    ledger.range(&KeyRange::Single(key.clone())).next().expect("it exists").value.clone()
+    ledger
+        .range(&KeyRange::Single(key.clone()))
+        .next()
+        .expect("it exists")
+        .value
+        .clone()
 }
 
 #[test]
@@ -75,15 +95,25 @@ fn a_candidate_whose_session_ended_never_leads() {
     }
     ledger.revoke(lease(2));
     ledger.revoke(lease(1));
-    assert_eq!(campaign(&mut ledger, candidate(2, "v")), ClaimOutcome::SessionExpired, "it would be first in line");
-    assert_eq!(term(&campaign(&mut ledger, candidate(3, "v"))), Revision::new(4));
+    assert_eq!(
+        campaign(&mut ledger, candidate(2, "v")),
+        ClaimOutcome::SessionExpired,
+        "it would be first in line"
+    );
+    assert_eq!(
+        term(&campaign(&mut ledger, candidate(3, "v"))),
+        Revision::new(4)
+    );
 }
 
 #[test]
 fn to_stand_again_returns_the_same_place_and_from_the_second_time_on_writes_nothing() {
     let mut ledger = with_leases(2);
     term(&campaign(&mut ledger, candidate(1, "one")));
-    let second = Campaign { about: about("text/plain"), ..candidate(2, "two") };
+    let second = Campaign {
+        about: about("text/plain"),
+        ..candidate(2, "two")
+    };
     let (made, is_new) = queued(&campaign(&mut ledger, second.clone()));
     assert!(is_new);
     let found = campaign(&mut ledger, second.clone());
@@ -100,30 +130,51 @@ fn another_value_keeps_place_and_term() {
     let (second, _) = queued(&campaign(&mut ledger, candidate(2, "two")));
     assert_eq!(term(&campaign(&mut ledger, candidate(1, "uno"))), first);
     let (found, is_new) = queued(&campaign(&mut ledger, candidate(2, "due")));
-    assert_eq!((found.token, found.value, is_new), (second.token, "due".into(), false));
-    assert_eq!((value_of(&ledger, &key_of(1)), value_of(&ledger, &key_of(2))), ("uno".into(), "due".into()));
+    assert_eq!(
+        (found.token, found.value, is_new),
+        (second.token, "due".into(), false)
+    );
+    assert_eq!(
+        (value_of(&ledger, &key_of(1)), value_of(&ledger, &key_of(2))),
+        ("uno".into(), "due".into())
+    );
 }
 
 #[test]
 fn the_value_stays_raw_and_its_record_ends_with_the_next_value() {
     let mut ledger = with_leases(1);
-    let described = Campaign { about: about("application/json"), ..candidate(1, "{}") };
+    let described = Campaign {
+        about: about("application/json"),
+        ..candidate(1, "{}")
+    };
     let term = term(&campaign(&mut ledger, described.clone()));
     let record = contender_key(RECORDS.as_bytes(), lease(1));
     let holds = |ledger: &MemoryLedger| {
-        let at = |key: &Bytes| ledger.range(&KeyRange::Single(key.clone())).next().map(|kv| kv.mod_revision);
+        let at = |key: &Bytes| {
+            ledger
+                .range(&KeyRange::Single(key.clone()))
+                .next()
+                .map(|kv| kv.mod_revision)
+        };
         at(&record) == at(&key_of(1))
     };
     assert_eq!(value_of(&ledger, &key_of(1)), "{}");
     assert!(holds(&ledger));
     ledger.put_all([(key_of(1), "raw".into(), lease(1))]);
-    assert!(!holds(&ledger), "etcd's own client proclaimed something that is not described");
+    assert!(
+        !holds(&ledger),
+        "etcd's own client proclaimed something that is not described"
+    );
     campaign(&mut ledger, described);
     assert!(holds(&ledger));
     proclaim(&mut ledger, term, "plain");
     assert!(!holds(&ledger));
     ledger.revoke(lease(1));
-    assert_eq!(ledger.range(&KeyRange::prefix("/".into())).count(), 0, "the record goes with the session");
+    assert_eq!(
+        ledger.range(&KeyRange::prefix("/".into())).count(),
+        0,
+        "the record goes with the session"
+    );
 }
 
 #[test]
@@ -131,13 +182,24 @@ fn one_that_lost_the_election_proclaims_nothing() {
     let mut ledger = with_leases(2);
     let old = term(&campaign(&mut ledger, candidate(1, "one")));
     campaign(&mut ledger, candidate(2, "two"));
-    let ProclaimOutcome::Proclaimed { leader } = proclaim(&mut ledger, old, "uno") else { panic!("1 leads") };
-    assert_eq!((leader.value.as_ref(), leader.create_revision), (&b"uno"[..], old));
-    let resign = Release { key: key_of(1), token: Some(old) };
+    let ProclaimOutcome::Proclaimed { leader } = proclaim(&mut ledger, old, "uno") else {
+        panic!("1 leads")
+    };
+    assert_eq!(
+        (leader.value.as_ref(), leader.create_revision),
+        (&b"uno"[..], old)
+    );
+    let resign = Release {
+        key: key_of(1),
+        token: Some(old),
+    };
     assert_eq!(ledger.run(resign), ReleaseOutcome::Released { token: old });
 
     let before = ledger.clone();
-    let ProclaimOutcome::NotLeader { leader: Some(leader) } = proclaim(&mut ledger, old, "late") else {
+    let ProclaimOutcome::NotLeader {
+        leader: Some(leader),
+    } = proclaim(&mut ledger, old, "late")
+    else {
         panic!("2 leads")
     };
     assert_eq!(leader.key, key_of(2));
@@ -146,10 +208,16 @@ fn one_that_lost_the_election_proclaims_nothing() {
     let (again, _) = queued(&campaign(&mut ledger, candidate(1, "one")));
     assert_ne!(again.token, old, "a new request makes a new candidacy");
     let waiting = proclaim(&mut ledger, again.token, "early");
-    assert!(matches!(waiting, ProclaimOutcome::NotLeader { .. }), "a waiting candidate proclaims nothing either");
+    assert!(
+        matches!(waiting, ProclaimOutcome::NotLeader { .. }),
+        "a waiting candidate proclaims nothing either"
+    );
     ledger.revoke(lease(1));
     ledger.revoke(lease(2));
-    assert_eq!(proclaim(&mut ledger, old, "late"), ProclaimOutcome::NotLeader { leader: None });
+    assert_eq!(
+        proclaim(&mut ledger, old, "late"),
+        ProclaimOutcome::NotLeader { leader: None }
+    );
 }
 
 #[test]
@@ -165,18 +233,56 @@ fn an_election_without_candidates_has_no_leader() {
 
 #[test]
 fn records_that_would_contend_are_refused() {
-    let with = |prefix: &'static str| Some(ValueMetadata { prefix: prefix.into(), value: Bytes::new() });
-    for prefix in [ELECTION, "/ns/elections/shards/about/", "/ns/elections/", ""] {
-        let wrong = Campaign { about: with(prefix), ..candidate(1, "v") };
+    let with = |prefix: &'static str| {
+        Some(ValueMetadata {
+            prefix: prefix.into(),
+            value: Bytes::new(),
+        })
+    };
+    for prefix in [
+        ELECTION,
+        "/ns/elections/shards/about/",
+        "/ns/elections/",
+        "",
+    ] {
+        let wrong = Campaign {
+            about: with(prefix),
+            ..candidate(1, "v")
+        };
         assert_eq!(wrong.check(), Err(Invalid::RecordContends), "{prefix}");
-        let wrong = Proclaim { prefix: ELECTION.into(), term: Revision::FIRST, value: "".into(), about: with(prefix) };
+        let wrong = Proclaim {
+            prefix: ELECTION.into(),
+            term: Revision::FIRST,
+            value: "".into(),
+            about: with(prefix),
+        };
         assert_eq!(wrong.check(), Err(Invalid::RecordContends), "{prefix}");
     }
-    let record = Some(SessionRecord { key: contender_key(RECORDS.as_bytes(), lease(1)), value: "".into() });
-    let session = Session::New(OpenSession { lease: lease(1), ttl: 5, record });
-    let twice = Campaign { session, about: about("x"), ..candidate(1, "v") };
-    assert_eq!(twice.check(), Err(Invalid::RecordContends), "one key would be written twice");
-    let unnamed = Proclaim { prefix: Bytes::new(), term: Revision::FIRST, value: "".into(), about: None };
+    let record = Some(SessionRecord {
+        key: contender_key(RECORDS.as_bytes(), lease(1)),
+        value: "".into(),
+    });
+    let session = Session::New(OpenSession {
+        lease: lease(1),
+        ttl: 5,
+        record,
+    });
+    let twice = Campaign {
+        session,
+        about: about("x"),
+        ..candidate(1, "v")
+    };
+    assert_eq!(
+        twice.check(),
+        Err(Invalid::RecordContends),
+        "one key would be written twice"
+    );
+    let unnamed = Proclaim {
+        prefix: Bytes::new(),
+        term: Revision::FIRST,
+        value: "".into(),
+        about: None,
+    };
     assert_eq!(unnamed.check(), Err(Invalid::EmptyPrefix));
 }
 
@@ -210,30 +316,54 @@ fn apply_to_both(step: Step, store: &mut MemoryLedger, twin: &mut MemoryLedger) 
     let below = KeyRange::prefix(ELECTION.into());
     match step {
         Step::Campaign(id, is_new, value) => {
-            let opening = OpenSession { lease: lease(id), ttl: 10, record: None };
-            let session = if is_new { Session::New(opening) } else { Session::Existing(lease(id)) };
-            let asked = Campaign { session, value: vec![value].into(), ..candidate(id, "") };
+            let opening = OpenSession {
+                lease: lease(id),
+                ttl: 10,
+                record: None,
+            };
+            let session = if is_new {
+                Session::New(opening)
+            } else {
+                Session::Existing(lease(id))
+            };
+            let asked = Campaign {
+                session,
+                value: vec![value].into(),
+                ..candidate(id, "")
+            };
             let expected = plain::campaign(twin, &asked);
             assert_eq!(campaign(store, asked), expected);
         }
         Step::Proclaim(is_current, value) => {
             let head = plain::first(twin, &below).map_or(Revision::ZERO, |kv| kv.create_revision);
             let term = if is_current { head } else { head.previous() };
-            let asked = Proclaim { prefix: ELECTION.into(), term, value: vec![value].into(), about: None };
+            let asked = Proclaim {
+                prefix: ELECTION.into(),
+                term,
+                value: vec![value].into(),
+                about: None,
+            };
             let expected = plain::proclaim(twin, &asked);
             assert_eq!(store.run(asked), expected);
         }
         Step::Resign(id) => {
-            let release = Release { key: key_of(id), token: None };
+            let release = Release {
+                key: key_of(id),
+                token: None,
+            };
             let expected = plain::release(twin, &release);
             assert_eq!(store.run(release), expected);
         }
         Step::Grant(id) => [store, twin].into_iter().for_each(|store| {
             store.grant(lease(id), 10);
         }),
-        Step::Revoke(id) => [store, twin].into_iter().for_each(|store| store.revoke(lease(id))),
+        Step::Revoke(id) => [store, twin]
+            .into_iter()
+            .for_each(|store| store.revoke(lease(id))),
         Step::RawPut(id) => [store, twin].into_iter().for_each(|store| {
-            let on = store.lease_ttl(lease(id)).map_or(LeaseId::NONE, |_| lease(id));
+            let on = store
+                .lease_ttl(lease(id))
+                .map_or(LeaseId::NONE, |_| lease(id));
             store.put_all([(key_of(id), "raw".into(), on)]);
         }),
         Step::Restart => *store = store.restarted(),
@@ -245,7 +375,8 @@ proptest! {
 
     #[test]
     fn commands_and_plain_transactions_agree(steps in vec(step(), 1..80)) {
-        let (mut store, mut twin) = (MemoryLedger::default(), MemoryLedger::default());
+        let mut store = MemoryLedger::default();
+        let mut twin = MemoryLedger::default();
         let mut last_term = Revision::ZERO;
         for step in steps {
             apply_to_both(step, &mut store, &mut twin);

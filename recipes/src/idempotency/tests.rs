@@ -3,13 +3,18 @@
 use model::KeyRange;
 
 use super::*;
-use crate::config::{ControlRollout, EditDraft, Plan, Publish, RolloutAction, Scope, Step, Target, Write};
+use crate::config::{
+    ControlRollout, EditDraft, Plan, Publish, RolloutAction, Scope, Step, Target, Write,
+};
 use crate::sync::{
-    Arrive, ArriveOutcome, CountDown, Enter, Increment, Join, Nominate, Send, SetLatch, Settle, Take, TakeOutcome,
-    Verdict,
+    Arrive, ArriveOutcome, CountDown, Enter, Increment, Join, Nominate, Send, SetLatch, Settle,
+    Take, TakeOutcome, Verdict,
 };
 use crate::testing::MemoryLedger;
-use crate::{Campaign, Claim, ClaimOutcome, Enqueue, Notice, Notify, OpenSession, Place, Session, SessionRecord};
+use crate::{
+    Campaign, Claim, ClaimOutcome, Enqueue, Notice, Notify, OpenSession, Place, Session,
+    SessionRecord,
+};
 
 const RECORDS: &str = "/ns/_requests/";
 const KEEP: LeaseId = LeaseId::of_the_cluster(900);
@@ -17,7 +22,13 @@ const SESSION: LeaseId = LeaseId::new(1);
 
 fn once(name: &str, fingerprint: u8, command: Option<Command>) -> Idempotent {
     let record = format!("{RECORDS}{name}").into();
-    Idempotent { record, fingerprint: [fingerprint; 16], lease: KEEP, ttl: 90_000, command: command.map(Box::new) }
+    Idempotent {
+        record,
+        fingerprint: [fingerprint; 16],
+        lease: KEEP,
+        ttl: 90_000,
+        command: command.map(Box::new),
+    }
 }
 
 /// Applies a command as it arrives in a log entry, on this member and on one that has just started.
@@ -34,7 +45,12 @@ fn apply(ledger: &mut MemoryLedger, once: Idempotent) -> IdempotentOutcome {
 }
 
 fn increment(max: i64) -> Command {
-    Command::Increment(Increment { key: "n".into(), by: 1, min: None, max: Some(max) })
+    Command::Increment(Increment {
+        key: "n".into(),
+        by: 1,
+        min: None,
+        max: Some(max),
+    })
 }
 
 fn take(session: Session) -> Command {
@@ -48,8 +64,14 @@ fn take(session: Session) -> Command {
 }
 
 fn send(delay: Option<OpenSession>) -> Command {
-    let (messages, holds) = ("q/".into(), "h/".into());
-    Command::Send(Send { messages, holds, value: "work".into(), delay })
+    let messages = "q/".into();
+    let holds = "h/".into();
+    Command::Send(Send {
+        messages,
+        holds,
+        value: "work".into(),
+        delay,
+    })
 }
 
 /// A store with a session that holds a claim.
@@ -57,13 +79,22 @@ fn store() -> MemoryLedger {
     let mut ledger = MemoryLedger::default();
     assert!(ledger.grant(SESSION, 10));
     ledger.put_all([("l/1".into(), "".into(), SESSION)]);
-    ledger.apply(&Command::SetLatch(SetLatch { key: "c".into(), parties: "p/".into(), count: 3 }));
+    ledger.apply(&Command::SetLatch(SetLatch {
+        key: "c".into(),
+        parties: "p/".into(),
+        count: 3,
+    }));
     ledger
 }
 
 fn publish() -> Command {
     let plan = Plan {
-        steps: vec![Step { scope: Scope::Percent(10), min_acks: 1, bake_ms: 0, max_failures: 0 }],
+        steps: vec![Step {
+            scope: Scope::Percent(10),
+            min_acks: 1,
+            bake_ms: 0,
+            max_failures: 0,
+        }],
         on_failure: crate::config::OnFailure::Halt,
     };
     Command::Publish(Publish {
@@ -76,23 +107,54 @@ fn publish() -> Command {
         draft: None,
         expect: None,
         aborts: None,
-        target: Target::Rollout { label: "live".into(), plan, begins_at_ms: None },
+        target: Target::Rollout {
+            label: "live".into(),
+            plan,
+            begins_at_ms: None,
+        },
     })
 }
 
 /// One command of each kind that needs a record, in an order in which all succeed.
 fn commands() -> Vec<Command> {
-    let write = Write { key: "items/a".into(), value: Some("1".into()) };
-    let edit = EditDraft { set: "s/".into(), writes: vec![write], conditions: vec![], draft: None };
-    let notice = Notice { key: "notice".into(), value: "please".into() };
-    let pause = ControlRollout { set: "s/".into(), version: 1, action: RolloutAction::Pause };
+    let write = Write {
+        key: "items/a".into(),
+        value: Some("1".into()),
+    };
+    let edit = EditDraft {
+        set: "s/".into(),
+        writes: vec![write],
+        conditions: vec![],
+        draft: None,
+    };
+    let notice = Notice {
+        key: "notice".into(),
+        value: "please".into(),
+    };
+    let pause = ControlRollout {
+        set: "s/".into(),
+        version: 1,
+        action: RolloutAction::Pause,
+    };
     vec![
-        Command::OpenSession(OpenSession { lease: LeaseId::new(2), ttl: 10, record: None }),
-        Command::CountDown(CountDown { key: "c".into(), parties: "p/".into(), by: None }),
+        Command::OpenSession(OpenSession {
+            lease: LeaseId::new(2),
+            ttl: 10,
+            record: None,
+        }),
+        Command::CountDown(CountDown {
+            key: "c".into(),
+            parties: "p/".into(),
+            by: None,
+        }),
         increment(9),
         send(None),
         take(Session::Existing(SESSION)),
-        Command::Notify(Notify { record: "l/1".into(), token: None, notice }),
+        Command::Notify(Notify {
+            record: "l/1".into(),
+            token: None,
+            notice,
+        }),
         Command::EditDraft(edit),
         publish(),
         Command::ControlRollout(pause),
@@ -104,15 +166,33 @@ fn a_repeated_request_changes_nothing_and_gets_the_first_answer() {
     let mut ledger = store();
     for (at, command) in commands().into_iter().enumerate() {
         let name = at.to_string();
-        assert_eq!(apply(&mut ledger, once(&name, 1, None)), IdempotentOutcome::Never);
-        let IdempotentOutcome::First(first) = apply(&mut ledger, once(&name, 1, Some(command.clone()))) else {
+        assert_eq!(
+            apply(&mut ledger, once(&name, 1, None)),
+            IdempotentOutcome::Never
+        );
+        let IdempotentOutcome::First(first) =
+            apply(&mut ledger, once(&name, 1, Some(command.clone())))
+        else {
             panic!("{command:?} was not executed before")
         };
         let after = ledger.clone();
-        let before = IdempotentOutcome::Before { revision: ledger.latest(), outcome: first };
-        assert_eq!(apply(&mut ledger, once(&name, 1, Some(command.clone()))), before);
-        assert_eq!(apply(&mut ledger, once(&name, 1, None)), before, "a request for the outcome alone gets the same");
-        assert_eq!(apply(&mut ledger, once(&name, 2, Some(command))), IdempotentOutcome::Reused);
+        let before = IdempotentOutcome::Before {
+            revision: ledger.latest(),
+            outcome: first,
+        };
+        assert_eq!(
+            apply(&mut ledger, once(&name, 1, Some(command.clone()))),
+            before
+        );
+        assert_eq!(
+            apply(&mut ledger, once(&name, 1, None)),
+            before,
+            "a request for the outcome alone gets the same"
+        );
+        assert_eq!(
+            apply(&mut ledger, once(&name, 2, Some(command))),
+            IdempotentOutcome::Reused
+        );
         assert_eq!(ledger, after, "nothing was written");
     }
 }
@@ -127,35 +207,96 @@ fn an_outcome_of_another_command_belongs_to_another_request() {
     }
     let after = ledger.clone();
     for stored in 0..commands.len() {
-        for (asked, command) in commands.iter().enumerate().filter(|(asked, _)| *asked != stored) {
-            let outcome = apply(&mut ledger, once(&stored.to_string(), 1, Some(command.clone())));
-            assert_eq!(outcome, IdempotentOutcome::Reused, "the outcome of {stored} for {asked}");
+        for (asked, command) in commands
+            .iter()
+            .enumerate()
+            .filter(|(asked, _)| *asked != stored)
+        {
+            let outcome = apply(
+                &mut ledger,
+                once(&stored.to_string(), 1, Some(command.clone())),
+            );
+            assert_eq!(
+                outcome,
+                IdempotentOutcome::Reused,
+                "the outcome of {stored} for {asked}"
+            );
         }
     }
-    let elsewhere = Send { messages: "other/".into(), holds: "h/".into(), value: "work".into(), delay: None };
-    let sent = commands.iter().position(|command| *command == send(None)).unwrap().to_string();
+    let elsewhere = Send {
+        messages: "other/".into(),
+        holds: "h/".into(),
+        value: "work".into(),
+        delay: None,
+    };
+    let sent = commands
+        .iter()
+        .position(|command| *command == send(None))
+        .unwrap()
+        .to_string();
     let elsewhere = once(&sent, 1, Some(Command::Send(elsewhere)));
-    assert_eq!(apply(&mut ledger, elsewhere), IdempotentOutcome::Reused, "a message of another queue");
+    assert_eq!(
+        apply(&mut ledger, elsewhere),
+        IdempotentOutcome::Reused,
+        "a message of another queue"
+    );
     assert_eq!(ledger, after, "nothing was written");
 }
 
-/// A client cannot name the place that it took with a new session, so the repetition has to find it.
+/// A client cannot name the place that it took with a new session, so the repetition has to find
+/// it.
 #[test]
 fn a_place_that_was_taken_with_a_new_session_is_found_again() {
     let open = |lease| {
-        let record = Some(SessionRecord { key: format!("s/{lease}").into(), value: "".into() });
-        Session::New(OpenSession { lease: LeaseId::new(lease), ttl: 10, record })
+        let record = Some(SessionRecord {
+            key: format!("s/{lease}").into(),
+            value: "".into(),
+        });
+        Session::New(OpenSession {
+            lease: LeaseId::new(lease),
+            ttl: 10,
+            record,
+        })
     };
     let claim = |lease, enqueue| {
-        let places = vec![Place::Mutex { prefix: "m/".into() }];
-        let (hold, meta) = (Bytes::new(), Bytes::new());
-        Command::Claim(Claim { session: open(lease), places, record: None, enqueue, hold, meta, is_dated: false })
+        let places = vec![Place::Mutex {
+            prefix: "m/".into(),
+        }];
+        let hold = Bytes::new();
+        let meta = Bytes::new();
+        Command::Claim(Claim {
+            session: open(lease),
+            places,
+            record: None,
+            enqueue,
+            hold,
+            meta,
+            is_dated: false,
+        })
     };
     let waits = Enqueue::Enqueue { waiting_max: None };
-    let campaign = |lease| Campaign { prefix: "e/".into(), session: open(lease), value: "v".into(), about: None };
-    let enter = |lease| Enter { prefix: "d/".into(), record: "rounds".into(), session: open(lease), count: 2 };
-    let join = |lease| Join { prefix: "g/".into(), session: open(lease), value: "v".into() };
-    let nominate = |lease| Nominate { prefix: "p/".into(), session: open(lease), value: "{}\n".into() };
+    let campaign = |lease| Campaign {
+        prefix: "e/".into(),
+        session: open(lease),
+        value: "v".into(),
+        about: None,
+    };
+    let enter = |lease| Enter {
+        prefix: "d/".into(),
+        record: "rounds".into(),
+        session: open(lease),
+        count: 2,
+    };
+    let join = |lease| Join {
+        prefix: "g/".into(),
+        session: open(lease),
+        value: "v".into(),
+    };
+    let nominate = |lease| Nominate {
+        prefix: "p/".into(),
+        session: open(lease),
+        value: "{}\n".into(),
+    };
     let kinds: [(&str, &dyn Fn(i64) -> Command); 5] = [
         ("m/", &|lease| claim(lease, waits)),
         ("e/", &|lease| Command::Campaign(campaign(lease))),
@@ -165,17 +306,40 @@ fn a_place_that_was_taken_with_a_new_session_is_found_again() {
     ];
     for (line, command) in kinds {
         let mut ledger = store();
-        assert!(matches!(apply(&mut ledger, once("a", 1, Some(command(5)))), IdempotentOutcome::First(_)));
-        let Ok(is_answered) = was_answered(&mut ledger, &Command::Idempotent(once("a", 1, Some(command(6)))).encode());
-        assert!(!is_answered, "{line}: a repetition may write, so it needs the locks that it depends on");
+        assert!(matches!(
+            apply(&mut ledger, once("a", 1, Some(command(5)))),
+            IdempotentOutcome::First(_)
+        ));
+        let Ok(is_answered) = was_answered(
+            &mut ledger,
+            &Command::Idempotent(once("a", 1, Some(command(6)))).encode(),
+        );
+        assert!(
+            !is_answered,
+            "{line}: a repetition may write, so it needs the locks that it depends on"
+        );
         // A repetition proposes another lease, which is never granted.
         let found = apply(&mut ledger, once("a", 1, Some(command(6))));
         let before = ledger.clone();
-        assert_eq!(apply(&mut ledger, once("a", 1, Some(command(7)))), found, "{line}");
+        assert_eq!(
+            apply(&mut ledger, once("a", 1, Some(command(7)))),
+            found,
+            "{line}"
+        );
         assert_eq!(ledger, before, "{line}");
-        let keys: Vec<Bytes> = ledger.range(&KeyRange::prefix(line.into())).map(|kv| kv.key.clone()).collect();
-        assert_eq!(keys, [format!("{line}5")], "one place, that of the session that was opened");
-        assert_eq!(apply(&mut ledger, once("a", 2, Some(command(8)))), IdempotentOutcome::Reused);
+        let keys: Vec<Bytes> = ledger
+            .range(&KeyRange::prefix(line.into()))
+            .map(|kv| kv.key.clone())
+            .collect();
+        assert_eq!(
+            keys,
+            [format!("{line}5")],
+            "one place, that of the session that was opened"
+        );
+        assert_eq!(
+            apply(&mut ledger, once("a", 2, Some(command(8)))),
+            IdempotentOutcome::Reused
+        );
         ledger.revoke(LeaseId::new(5));
         apply(&mut ledger, once("a", 1, Some(command(9))));
         assert_eq!(
@@ -188,7 +352,10 @@ fn a_place_that_was_taken_with_a_new_session_is_found_again() {
     ledger.put_all([("m/1".into(), "".into(), SESSION)]);
     let before = ledger.clone();
     let refused = apply(&mut ledger, once("a", 1, Some(claim(5, Enqueue::TryOnly))));
-    assert!(matches!(refused, IdempotentOutcome::First(Outcome::Claim(ClaimOutcome::Busy { .. }))));
+    assert!(matches!(
+        refused,
+        IdempotentOutcome::First(Outcome::Claim(ClaimOutcome::Busy { .. }))
+    ));
     assert_eq!(ledger, before, "a refused attempt writes nothing");
 }
 
@@ -197,23 +364,62 @@ fn a_place_that_was_taken_with_a_new_session_is_found_again() {
 fn an_arrival_that_is_repeated_is_none_at_the_next_generation() {
     let mut ledger = store();
     let arrive = |lease: i64| {
-        let record = Some(SessionRecord { key: format!("s/{lease}").into(), value: "".into() });
-        let session = Session::New(OpenSession { lease: LeaseId::new(lease), ttl: 10, record });
-        Some(Command::Arrive(Arrive { prefix: "b/".into(), session, parties: 2, generation: None }))
+        let record = Some(SessionRecord {
+            key: format!("s/{lease}").into(),
+            value: "".into(),
+        });
+        let session = Session::New(OpenSession {
+            lease: LeaseId::new(lease),
+            ttl: 10,
+            record,
+        });
+        Some(Command::Arrive(Arrive {
+            prefix: "b/".into(),
+            session,
+            parties: 2,
+            generation: None,
+        }))
     };
     let arrived = |outcome| match outcome {
         IdempotentOutcome::First(Outcome::Arrive(outcome)) => outcome,
         other => panic!("{other:?}"),
     };
     let waits = arrived(apply(&mut ledger, once("first", 1, arrive(5))));
-    assert!(matches!(waits, ArriveOutcome::Waiting { generation: 1, arrived: 1, .. }), "{waits:?}");
+    assert!(
+        matches!(
+            waits,
+            ArriveOutcome::Waiting {
+                generation: 1,
+                arrived: 1,
+                ..
+            }
+        ),
+        "{waits:?}"
+    );
     let waits = arrived(apply(&mut ledger, once("first", 1, arrive(6))));
-    assert!(matches!(waits, ArriveOutcome::Waiting { generation: 1, arrived: 1, .. }), "{waits:?}");
+    assert!(
+        matches!(
+            waits,
+            ArriveOutcome::Waiting {
+                generation: 1,
+                arrived: 1,
+                ..
+            }
+        ),
+        "{waits:?}"
+    );
     let tripped = ArriveOutcome::Tripped { generation: 1 };
-    assert_eq!(arrived(apply(&mut ledger, once("second", 1, arrive(7)))), tripped);
+    assert_eq!(
+        arrived(apply(&mut ledger, once("second", 1, arrive(7)))),
+        tripped
+    );
     let before = ledger.clone();
     for name in ["first", "second"] {
-        assert_eq!(arrived(apply(&mut ledger, once(name, 1, arrive(8)))), tripped, "{name}");
+        assert_eq!(
+            arrived(apply(&mut ledger, once(name, 1, arrive(8)))),
+            tripped,
+            "{name}"
+        );
     }
     assert_eq!(ledger, before, "nothing was written");
 }
@@ -222,9 +428,15 @@ fn an_arrival_that_is_repeated_is_none_at_the_next_generation() {
 fn a_refusal_is_not_kept() {
     let mut ledger = store();
     let before = ledger.clone();
-    assert!(matches!(apply(&mut ledger, once("a", 1, Some(increment(0)))), IdempotentOutcome::First(_)));
+    assert!(matches!(
+        apply(&mut ledger, once("a", 1, Some(increment(0)))),
+        IdempotentOutcome::First(_)
+    ));
     assert_eq!(ledger, before);
-    assert!(matches!(apply(&mut ledger, once("a", 2, Some(increment(1)))), IdempotentOutcome::First(_)));
+    assert!(matches!(
+        apply(&mut ledger, once("a", 2, Some(increment(1)))),
+        IdempotentOutcome::First(_)
+    ));
     assert_ne!(ledger, before);
 }
 
@@ -235,7 +447,10 @@ fn answers_go_with_their_lease() {
     apply(&mut ledger, once("b", 1, Some(increment(9))));
     ledger.revoke(KEEP);
     assert_eq!(ledger.range(&KeyRange::prefix(RECORDS.into())).count(), 0);
-    assert!(matches!(apply(&mut ledger, once("a", 1, Some(increment(9)))), IdempotentOutcome::First(_)));
+    assert!(matches!(
+        apply(&mut ledger, once("a", 1, Some(increment(9)))),
+        IdempotentOutcome::First(_)
+    ));
 }
 
 /// A repeated request returns the same message while its loan lasts, and no message afterwards.
@@ -243,28 +458,60 @@ fn answers_go_with_their_lease() {
 fn a_message_is_returned_again_only_while_its_loan_lasts() {
     let mut ledger = store();
     apply(&mut ledger, once("send", 1, Some(send(None))));
-    let loan = |lease| Session::New(OpenSession { lease: LeaseId::new(lease), ttl: 10, record: None });
+    let loan = |lease| {
+        Session::New(OpenSession {
+            lease: LeaseId::new(lease),
+            ttl: 10,
+            record: None,
+        })
+    };
     // A repetition proposes another lease, which is never granted.
-    let IdempotentOutcome::First(first) = apply(&mut ledger, once("take", 1, Some(take(loan(5))))) else {
+    let IdempotentOutcome::First(first) = apply(&mut ledger, once("take", 1, Some(take(loan(5)))))
+    else {
         panic!("first")
     };
     let again = apply(&mut ledger, once("take", 1, Some(take(loan(6)))));
-    assert_eq!(again, IdempotentOutcome::Before { revision: ledger.latest(), outcome: first.clone() });
+    assert_eq!(
+        again,
+        IdempotentOutcome::Before {
+            revision: ledger.latest(),
+            outcome: first.clone()
+        }
+    );
     assert!(ledger.lease_ttl(LeaseId::new(6)).is_none());
-    let Outcome::Take(TakeOutcome::Taken { message, hold, .. }) = first else { panic!("taken") };
+    let Outcome::Take(TakeOutcome::Taken { message, hold, .. }) = first else {
+        panic!("taken")
+    };
     let taken_at = ledger.latest();
-    let settle = Settle { message: message.key, hold: hold.key, token: hold.create_revision, verdict: Verdict::Done };
+    let settle = Settle {
+        message: message.key,
+        hold: hold.key,
+        token: hold.create_revision,
+        verdict: Verdict::Done,
+    };
     ledger.apply(&Command::Settle(settle));
     let over = Outcome::Take(TakeOutcome::Over);
     let again = apply(&mut ledger, once("take", 1, Some(take(loan(7)))));
-    assert_eq!(again, IdempotentOutcome::Before { revision: taken_at, outcome: over });
+    assert_eq!(
+        again,
+        IdempotentOutcome::Before {
+            revision: taken_at,
+            outcome: over
+        }
+    );
 }
 
 #[test]
 fn there_are_only_so_many_answers() {
     let mut ledger = store();
     ledger.put_all([(format!("{RECORDS}oldest").into(), "".into(), LeaseId::NONE)]);
-    let others = (1..RECORDS_MAX).map(|at| (format!("{RECORDS}{at:08}").into(), Bytes::new(), LeaseId::NONE));
+    let others = (1..RECORDS_MAX).map(|at| {
+        (
+            format!("{RECORDS}{at:08}").into(),
+            Bytes::new(),
+            LeaseId::NONE,
+        )
+    });
     ledger.put_all(others);
     apply(&mut ledger, once("new", 1, Some(increment(9))));
     let names = KeyRange::prefix(RECORDS.into());
@@ -282,23 +529,53 @@ fn a_foreign_value_is_no_outcome() {
         b"\x02aaaaaaaaaaaaaaaa\x08\0\0\0\0\0\0\0\0",
         b"\x01aaaaaaaaaaaaaaaa\x08\0\0\0\0\0\0\0\0more",
     ] {
-        ledger.put_all([(format!("{RECORDS}a").into(), Bytes::from_static(value), KEEP)]);
-        assert_eq!(apply(&mut ledger, once("a", b'a', None)), IdempotentOutcome::Never, "{value:?}");
+        ledger.put_all([(
+            format!("{RECORDS}a").into(),
+            Bytes::from_static(value),
+            KEEP,
+        )]);
+        assert_eq!(
+            apply(&mut ledger, once("a", b'a', None)),
+            IdempotentOutcome::Never,
+            "{value:?}"
+        );
     }
-    assert!(matches!(apply(&mut ledger, once("a", 1, Some(increment(9)))), IdempotentOutcome::First(_)));
+    assert!(matches!(
+        apply(&mut ledger, once("a", 1, Some(increment(9)))),
+        IdempotentOutcome::First(_)
+    ));
 }
 
 #[test]
 fn commands_without_a_stored_outcome_are_refused() {
     let invalid = |once: Idempotent| Command::Idempotent(once).check().unwrap_err();
-    let release = Command::Release(crate::Release { key: "l/1".into(), token: None });
+    let release = Command::Release(crate::Release {
+        key: "l/1".into(),
+        token: None,
+    });
     assert_eq!(invalid(once("a", 1, Some(release))), Invalid::NeverKept);
     let nested = Command::Idempotent(once("b", 1, None));
-    assert_eq!(invalid(once("a", 1, Some(nested.clone()))), Invalid::NeverKept);
-    assert!(Command::decode(Command::Idempotent(once("a", 1, Some(nested))).encode()).is_err(), "nor is it read");
-    let open = Command::OpenSession(OpenSession { lease: KEEP, ttl: 10, record: None });
+    assert_eq!(
+        invalid(once("a", 1, Some(nested.clone()))),
+        Invalid::NeverKept
+    );
+    assert!(
+        Command::decode(Command::Idempotent(once("a", 1, Some(nested))).encode()).is_err(),
+        "nor is it read"
+    );
+    let open = Command::OpenSession(OpenSession {
+        lease: KEEP,
+        ttl: 10,
+        record: None,
+    });
     assert_eq!(invalid(once("a", 1, Some(open))), Invalid::RecordContends);
-    assert_eq!(invalid(Idempotent { record: "flat".into(), ..once("a", 1, None) }), Invalid::BadName);
+    assert_eq!(
+        invalid(Idempotent {
+            record: "flat".into(),
+            ..once("a", 1, None)
+        }),
+        Invalid::BadName
+    );
 }
 
 /// A command that writes the key of its own record is executed, and no outcome is stored.
@@ -306,7 +583,18 @@ fn commands_without_a_stored_outcome_are_refused() {
 fn no_key_is_written_twice() {
     let mut ledger = store();
     let key = format!("{RECORDS}a").into();
-    let command = Command::Increment(Increment { key, by: 1, min: None, max: None });
-    assert!(matches!(apply(&mut ledger, once("a", 1, Some(command))), IdempotentOutcome::First(_)));
-    assert_eq!(apply(&mut ledger, once("a", 1, None)), IdempotentOutcome::Never);
+    let command = Command::Increment(Increment {
+        key,
+        by: 1,
+        min: None,
+        max: None,
+    });
+    assert!(matches!(
+        apply(&mut ledger, once("a", 1, Some(command))),
+        IdempotentOutcome::First(_)
+    ));
+    assert_eq!(
+        apply(&mut ledger, once("a", 1, None)),
+        IdempotentOutcome::Never
+    );
 }

@@ -14,12 +14,36 @@ fn revision(raw: usize) -> Revision {
 
 /// Checks the invariants of the blocks.
 fn check(queue: &Queue) {
-    assert!(queue.blocks.iter().all(|block| (1..=BLOCK).contains(&block.len())), "a block is empty or too long");
-    assert_eq!(queue.blocks.iter().map(Vec::len).sum::<usize>(), queue.len());
-    assert!(queue.iter().zip(queue.iter().skip(1)).all(|(one, next)| one < next), "out of order");
+    assert!(
+        queue
+            .blocks
+            .iter()
+            .all(|block| (1..=BLOCK).contains(&block.len())),
+        "a block is empty or too long"
+    );
+    assert_eq!(
+        queue.blocks.iter().map(Vec::len).sum::<usize>(),
+        queue.len()
+    );
+    assert!(
+        queue
+            .iter()
+            .zip(queue.iter().skip(1))
+            .all(|(one, next)| one < next),
+        "out of order"
+    );
     let is_filled = |pair: &[Vec<Contender>]| pair[0].len() + pair[1].len() > BLOCK / 2;
-    assert!(queue.blocks.windows(2).all(is_filled), "memory is out of proportion");
-    assert!(queue.blocks.iter().map(|block| weight_of_block(block)).eq(queue.weights.iter().copied()));
+    assert!(
+        queue.blocks.windows(2).all(is_filled),
+        "memory is out of proportion"
+    );
+    assert!(
+        queue
+            .blocks
+            .iter()
+            .map(|block| weight_of_block(block))
+            .eq(queue.weights.iter().copied())
+    );
 }
 
 #[derive(Clone, Debug)]
@@ -93,14 +117,21 @@ fn a_hundred_thousand_join_are_counted_and_leave_from_everywhere() {
         assert_eq!(queue.ahead_of(revision(at), b"k"), at);
         queue.insert(revision(at), b"k", 1);
     }
-    assert_eq!(queue.blocks.len(), CONTENDERS.div_ceil(BLOCK), "those who join last fill the blocks");
+    assert_eq!(
+        queue.blocks.len(),
+        CONTENDERS.div_ceil(BLOCK),
+        "those who join last fill the blocks"
+    );
     for odd in (1..CONTENDERS).step_by(2) {
         queue.remove(revision(odd), b"k");
     }
     check(&queue);
     for at in (0..CONTENDERS).step_by(2) {
         assert_eq!(queue.ahead_of(revision(at), b"k"), 0);
-        assert_eq!(queue.head().map(|head| head.create_revision), Some(revision(at)));
+        assert_eq!(
+            queue.head().map(|head| head.create_revision),
+            Some(revision(at))
+        );
         queue.remove(revision(at), b"k");
     }
     assert!(queue.is_empty() && queue.blocks.is_empty());
@@ -114,7 +145,12 @@ fn a_queue_filled_in_the_order_of_keys_is_in_the_order_of_revisions() {
         queue.insert(revision(scattered), format!("{step:05}").as_bytes(), 1);
     }
     check(&queue);
-    assert!(queue.iter().map(|one| one.create_revision).eq((0..5000).map(revision)));
+    assert!(
+        queue
+            .iter()
+            .map(|one| one.create_revision)
+            .eq((0..5000).map(revision))
+    );
 }
 
 #[test]
@@ -159,15 +195,32 @@ fn weights_are_summed_whatever_joins_grows_and_leaves() {
     for at in (0..CONTENDERS).step_by(13) {
         assert_eq!(queue.weight_ahead_of(revision(at), b"k"), sum(0..at));
         assert_eq!(queue.within(sum(0..at)), at);
-        assert_eq!(queue.within(sum(0..at + 1) - 1), at, "one that does not fit whole does not fit");
-        assert_eq!(queue.nth(at).map(|one| one.create_revision), Some(revision(at)));
+        assert_eq!(
+            queue.within(sum(0..at + 1) - 1),
+            at,
+            "one that does not fit whole does not fit"
+        );
+        assert_eq!(
+            queue.nth(at).map(|one| one.create_revision),
+            Some(revision(at))
+        );
     }
-    assert_eq!((queue.within(0), queue.within(u64::MAX), queue.nth(CONTENDERS)), (0, CONTENDERS, None));
+    assert_eq!(
+        (
+            queue.within(0),
+            queue.within(u64::MAX),
+            queue.nth(CONTENDERS)
+        ),
+        (0, CONTENDERS, None)
+    );
     for at in 0..CONTENDERS - 100 {
         queue.remove(revision(at), b"k");
     }
     check(&queue);
-    assert_eq!(queue.weight_ahead_of(revision(CONTENDERS), b"k"), sum(CONTENDERS - 100..CONTENDERS));
+    assert_eq!(
+        queue.weight_ahead_of(revision(CONTENDERS), b"k"),
+        sum(CONTENDERS - 100..CONTENDERS)
+    );
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! The barrier in the layout of etcd's recipe: it is closed while its key exists, and deleting the key opens it.
+//! The barrier in the layout of etcd's recipe: it is closed while its key exists, and deleting the
+//! key opens it.
 //!
 //! Only that key counts. A barrier whose name begins with this one's is another barrier.
 
@@ -34,9 +35,15 @@ impl HoldBarrier {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<HoldOutcome, L::Fault> {
         if let Some(barrier) = ledger.get(&self.key)? {
-            return Ok(HoldOutcome { barrier, is_new: false });
+            return Ok(HoldOutcome {
+                barrier,
+                is_new: false,
+            });
         }
         let barrier = write(ledger, None, self.key.clone(), Bytes::new(), LeaseId::NONE)?;
-        Ok(HoldOutcome { barrier, is_new: true })
+        Ok(HoldOutcome {
+            barrier,
+            is_new: true,
+        })
     }
 }

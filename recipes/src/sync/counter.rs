@@ -1,4 +1,5 @@
-//! The counter: a key with a decimal number. One command adds and checks the bounds, so clients need no retry loop.
+//! The counter: a key with a decimal number. One command adds and checks the bounds, so clients
+//! need no retry loop.
 
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, Revision, wire};
@@ -93,7 +94,8 @@ impl Increment {
             },
         };
         let sum = value.checked_add(self.by);
-        let (min, max) = (self.min.unwrap_or(i64::MIN), self.max.unwrap_or(i64::MAX));
+        let min = self.min.unwrap_or(i64::MIN);
+        let max = self.max.unwrap_or(i64::MAX);
         match sum.filter(|sum| (min..=max).contains(sum)) {
             Some(sum) => changed(ledger, before.as_ref(), &self.key, sum),
             None => Ok(CounterOutcome::OutOfBounds { value }),

@@ -1,12 +1,14 @@
-//! The cyclic barrier: parties arrive and wait, the last one trips it, and the next generation begins.
+//! The cyclic barrier: parties arrive and wait, the last one trips it, and the next generation
+//! begins.
 //!
-//! Each waiting party has a key `<prefix>parties/<lease in hex>`. `<prefix>generation` has the present generation and
-//! the number of parties. Tripping deletes the parties and increments the generation in one revision, so a party that
-//! waits for the end of generation `g` cannot miss it, however late it reads the key. A party whose session ends no
-//! longer counts as arrived. A session that is opened for a party ends with the party, so the party that trips the
-//! barrier needs none.
+//! Each waiting party has a key `<prefix>parties/<lease in hex>`. `<prefix>generation` has the
+//! present generation and the number of parties. Tripping deletes the parties and increments the
+//! generation in one revision, so a party that waits for the end of generation `g` cannot miss it,
+//! however late it reads the key. A party whose session ends no longer counts as arrived. A session
+//! that is opened for a party ends with the party, so the party that trips the barrier needs none.
 //!
-//! A party that repeats its request names the generation that it meant, so it cannot arrive at the next one by mistake.
+//! A party that repeats its request names the generation that it meant, so it cannot arrive at the
+//! next one by mistake.
 
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, wire};
@@ -17,23 +19,31 @@ use crate::invalid::{Invalid, check_key};
 use crate::permission::RequiredPermission;
 use crate::{Ledger, Session, contender_key};
 
-/// Maximum number of parties of a generation: all are deleted in one revision with their sessions, while other writes wait.
+/// Maximum number of parties of a generation: all are deleted in one revision with their sessions,
+/// while other writes wait.
 const PARTIES_MAX: u32 = 4_000;
 
-/// Arrives at a barrier, or returns the state of the generation for which the session already waits.
+/// Arrives at a barrier, or returns the state of the generation for which the session already
+/// waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrive {
     /// Prefix of the keys of the barrier; not empty.
     pub prefix: Bytes,
     /// The party.
     pub session: Session,
-    /// Number of parties that trip the barrier: 1 to 4,000, and equal for all parties of a generation.
+    /// Number of parties that trip the barrier: 1 to 4,000, and equal for all parties of a
+    /// generation.
     pub parties: u32,
     /// The expected generation; `None` is the present one.
     pub generation: Option<u64>,
 }
 
-wire!(Arrive { prefix, session, parties, generation });
+wire!(Arrive {
+    prefix,
+    session,
+    parties,
+    generation
+});
 
 /// Outcome of [`Arrive`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,8 +78,8 @@ pub enum ArriveOutcome {
     NoSession(NoSession),
 }
 
-/// The present generation in the value of a cyclic barrier's record, and its number of parties; `None` for foreign
-/// values.
+/// The present generation in the value of a cyclic barrier's record, and its number of parties;
+/// `None` for foreign values.
 #[must_use]
 pub fn cycle(value: &[u8]) -> Option<(u64, u64)> {
     numbers::read(value).map(|[generation, parties]| (generation, parties))
@@ -93,11 +103,14 @@ impl Arrive {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ArriveOutcome, L::Fault> {
-        let (record, prefix) = (below(&self.prefix, b"generation"), self.parties_prefix());
+        let record = below(&self.prefix, b"generation");
+        let prefix = self.parties_prefix();
         let known = ledger.get(&record)?.and_then(|kv| numbers::read(&kv.value));
         let [generation, parties] = known.unwrap_or([1, 0]);
         match self.generation {
-            Some(meant) if meant < generation => return Ok(ArriveOutcome::Tripped { generation: meant }),
+            Some(meant) if meant < generation => {
+                return Ok(ArriveOutcome::Tripped { generation: meant });
+            }
             Some(meant) if meant > generation => return Ok(ArriveOutcome::NotYet { generation }),
             Some(_) | None => {}
         }
@@ -115,13 +128,21 @@ impl Arrive {
         let present = numbers::write([generation, self.parties.into()]);
         if others + 1 >= self.parties as usize {
             // Only another client can have written more keys than a generation has parties.
-            let waiting = ledger.contenders(&prefix)?.iter().take(PARTIES_MAX as usize);
+            let waiting = ledger
+                .contenders(&prefix)?
+                .iter()
+                .take(PARTIES_MAX as usize);
             let waiting: Vec<Bytes> = waiting.map(|party| party.key.clone()).collect();
-            ledger.put(record, numbers::write([generation.wrapping_add(1), self.parties.into()]), LeaseId::NONE)?;
+            ledger.put(
+                record,
+                numbers::write([generation.wrapping_add(1), self.parties.into()]),
+                LeaseId::NONE,
+            )?;
             waiting.iter().try_for_each(|party| ledger.delete(party))?;
             return Ok(ArriveOutcome::Tripped { generation });
         }
-        let (arrived, is_new) = (others + 1, party.is_none());
+        let arrived = others + 1;
+        let is_new = party.is_none();
         let party = match party {
             Some(party) => found(ledger, party)?,
             None => write_party(ledger, &self.session, key, Bytes::new())?,
@@ -129,6 +150,11 @@ impl Arrive {
         if parties != u64::from(self.parties) {
             ledger.put(record, present, LeaseId::NONE)?;
         }
-        Ok(ArriveOutcome::Waiting { party, is_new, generation, arrived })
+        Ok(ArriveOutcome::Waiting {
+            party,
+            is_new,
+            generation,
+            arrived,
+        })
     }
 }

@@ -1,16 +1,17 @@
-//! The double barrier in the layout of etcd's recipe: `<prefix>waiters/<lease in hex>` for each party, and
-//! `<prefix>ready` once all have entered.
+//! The double barrier in the layout of etcd's recipe: `<prefix>waiters/<lease in hex>` for each
+//! party, and `<prefix>ready` once all have entered.
 //!
-//! - Each round has a generation, recorded outside that layout. So a party that reads the record late still finds that
-//!   its round became ready, and no party enters a round that others are leaving.
-//! - A party whose session ends before the round is ready lowers the number of parties; afterwards it counts as one
-//!   that left.
+//! - Each round has a generation, recorded outside that layout. So a party that reads the record
+//!   late still finds that its round became ready, and no party enters a round that others are
+//!   leaving.
+//! - A party whose session ends before the round is ready lowers the number of parties; afterwards
+//!   it counts as one that left.
 //! - A surplus party is refused and writes nothing.
-//! - A round begins when a party enters an empty barrier. This also removes the keys of an earlier round whose last
-//!   parties ended with their sessions.
+//! - A round begins when a party enters an empty barrier. This also removes the keys of an earlier
+//!   round whose last parties ended with their sessions.
 //!
-//! Parties of etcd's own recipe count like all others, but the generation is reliable only among parties of this
-//! recipe.
+//! Parties of etcd's own recipe count like all others, but the generation is reliable only among
+//! parties of this recipe.
 
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, wire};
@@ -34,11 +35,17 @@ pub struct Enter {
     pub record: Bytes,
     /// The party.
     pub session: Session,
-    /// Number of parties that make the round ready: at least 1, and equal for all parties of a round.
+    /// Number of parties that make the round ready: at least 1, and equal for all parties of a
+    /// round.
     pub count: u32,
 }
 
-wire!(Enter { prefix, record, session, count });
+wire!(Enter {
+    prefix,
+    record,
+    session,
+    count
+});
 
 /// Leaves a round.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +60,12 @@ pub struct Leave {
     pub generation: Option<u64>,
 }
 
-wire!(Leave { prefix, record, lease, generation });
+wire!(Leave {
+    prefix,
+    record,
+    lease,
+    generation
+});
 
 /// Outcome of [`Enter`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,11 +131,17 @@ impl Round {
     #[must_use]
     pub fn read(value: &[u8]) -> Self {
         let [generation, count, ready] = numbers::read(value).unwrap_or_default();
-        Self { generation, count, ready }
+        Self {
+            generation,
+            count,
+            ready,
+        }
     }
 
     fn of<L: Ledger>(ledger: &L, record: &[u8]) -> Result<Self, L::Fault> {
-        Ok(ledger.get(record)?.map_or_else(Self::default, |kv| Self::read(&kv.value)))
+        Ok(ledger
+            .get(record)?
+            .map_or_else(Self::default, |kv| Self::read(&kv.value)))
     }
 
     fn write(self) -> Bytes {
@@ -153,7 +171,11 @@ fn check(prefix: &Bytes, record: &Bytes, lease: LeaseId) -> Result<(), Invalid> 
 impl Enter {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         self.session.check()?;
-        if self.session.new_record().is_some_and(|own| own.starts_with(&self.prefix) || *own == self.record) {
+        if self
+            .session
+            .new_record()
+            .is_some_and(|own| own.starts_with(&self.prefix) || *own == self.record)
+        {
             return Err(Invalid::RecordContends);
         }
         if self.count == 0 {
@@ -168,7 +190,8 @@ impl Enter {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<EnterOutcome, L::Fault> {
         let waiters = waiters(&self.prefix);
-        let (key, count) = (contender_key(&waiters, self.session.lease()), u64::from(self.count));
+        let key = contender_key(&waiters, self.session.lease());
+        let count = u64::from(self.count);
         let round = Round::of(ledger, &self.record)?;
         let is_ready = ledger.get(&ready_key(&self.prefix))?.is_some();
         let party = ledger.get(&key)?;
@@ -182,15 +205,28 @@ impl Enter {
             let party = found(ledger, party)?;
             if !is_ready && (present as u64) < count {
                 if round.count != count {
-                    ledger.put(self.record.clone(), Round { count, ..round }.write(), LeaseId::NONE)?;
+                    ledger.put(
+                        self.record.clone(),
+                        Round { count, ..round }.write(),
+                        LeaseId::NONE,
+                    )?;
                 }
-                return Ok(EnterOutcome::Entering { party, is_new: false, generation, present });
+                return Ok(EnterOutcome::Entering {
+                    party,
+                    is_new: false,
+                    generation,
+                    present,
+                });
             }
             if !is_ready {
                 // The only party has lowered the number of parties to one.
                 self.make_ready(ledger, Round { count, ..round })?;
             }
-            return Ok(EnterOutcome::Ready { party, is_new: false, generation });
+            return Ok(EnterOutcome::Ready {
+                party,
+                is_new: false,
+                generation,
+            });
         }
         if let Some(absent) = absent(&self.session, ledger) {
             return Ok(EnterOutcome::NoSession(absent));
@@ -200,23 +236,44 @@ impl Enter {
         }
         let begins = present == 0 || generation == 0;
         // A client can write any number into the record.
-        let round = Round { generation: generation.wrapping_add(u64::from(begins)), count, ready: round.ready };
+        let round = Round {
+            generation: generation.wrapping_add(u64::from(begins)),
+            count,
+            ready: round.ready,
+        };
         let party = write_party(ledger, &self.session, key, Bytes::new())?;
-        let (generation, present) = (round.generation, present + 1);
+        let generation = round.generation;
+        let present = present + 1;
         if present as u64 == count {
             self.make_ready(ledger, round)?;
-            return Ok(EnterOutcome::Ready { party, is_new: true, generation });
+            return Ok(EnterOutcome::Ready {
+                party,
+                is_new: true,
+                generation,
+            });
         }
         if is_ready {
             ledger.delete(&ready_key(&self.prefix))?;
         }
         ledger.put(self.record.clone(), round.write(), LeaseId::NONE)?;
-        Ok(EnterOutcome::Entering { party, is_new: true, generation, present })
+        Ok(EnterOutcome::Entering {
+            party,
+            is_new: true,
+            generation,
+            present,
+        })
     }
 
     fn make_ready<L: Ledger>(&self, ledger: &mut L, round: Round) -> Result<(), L::Fault> {
-        let round = Round { ready: round.generation, ..round };
-        ledger.put(ready_key(&self.prefix), round.generation.to_string().into(), LeaseId::NONE)?;
+        let round = Round {
+            ready: round.generation,
+            ..round
+        };
+        ledger.put(
+            ready_key(&self.prefix),
+            round.generation.to_string().into(),
+            LeaseId::NONE,
+        )?;
         ledger.put(self.record.clone(), round.write(), LeaseId::NONE)
     }
 }
@@ -228,7 +285,11 @@ impl Leave {
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission::of(Owner::Contender { prefix: &self.prefix, folder: WAITERS, lease: self.lease })
+        RequiredPermission::of(Owner::Contender {
+            prefix: &self.prefix,
+            folder: WAITERS,
+            lease: self.lease,
+        })
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<LeaveOutcome, L::Fault> {
@@ -238,7 +299,11 @@ impl Leave {
         let generation = self.generation.unwrap_or(round.generation);
         if generation != round.generation {
             let was_ready = generation <= round.ready;
-            return Ok(LeaveOutcome { generation, remaining: 0, was_ready });
+            return Ok(LeaveOutcome {
+                generation,
+                remaining: 0,
+                was_ready,
+            });
         }
         let ready = ready_key(&self.prefix);
         let is_ready = ledger.get(&ready)?.is_some();
@@ -252,6 +317,10 @@ impl Leave {
                 ledger.delete(&ready)?;
             }
         }
-        Ok(LeaveOutcome { generation, remaining, was_ready })
+        Ok(LeaveOutcome {
+            generation,
+            remaining,
+            was_ready,
+        })
     }
 }

@@ -1,4 +1,5 @@
-//! The group: each member has a key `<prefix><lease in hex>`, attached to its session, with a value of its own.
+//! The group: each member has a key `<prefix><lease in hex>`, attached to its session, with a value
+//! of its own.
 
 use bytes::Bytes;
 use model::{KeyValue, wire};
@@ -19,7 +20,11 @@ pub struct Join {
     pub value: Bytes,
 }
 
-wire!(Join { prefix, session, value });
+wire!(Join {
+    prefix,
+    session,
+    value
+});
 
 /// Outcome of [`Join`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,22 +51,36 @@ impl Join {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<JoinOutcome, L::Fault> {
-        let (key, lease) = (contender_key(&self.prefix, self.session.lease()), self.session.lease());
+        let key = contender_key(&self.prefix, self.session.lease());
+        let lease = self.session.lease();
         let present = ledger.get(&key)?;
-        if let Some(member) = present.as_ref().filter(|member| member.value == self.value && member.lease == lease) {
-            return Ok(JoinOutcome::Joined { member: member.clone(), is_new: false });
+        if let Some(member) = present
+            .as_ref()
+            .filter(|member| member.value == self.value && member.lease == lease)
+        {
+            return Ok(JoinOutcome::Joined {
+                member: member.clone(),
+                is_new: false,
+            });
         }
         match (present, absent(&self.session, ledger)) {
-            // The session that was to be opened exists and is a member: this repeats its first request.
+            // The session that was to be opened exists and is a member: this repeats its first
+            // request.
             (Some(before), None | Some(NoSession::Conflict)) => {
                 permit_party(ledger, &key, lease)?;
                 let member = write(ledger, Some(&before), key, self.value.clone(), lease)?;
-                Ok(JoinOutcome::Joined { member, is_new: false })
+                Ok(JoinOutcome::Joined {
+                    member,
+                    is_new: false,
+                })
             }
             (_, Some(absent)) => Ok(JoinOutcome::NoSession(absent)),
             (None, None) => {
                 let member = write_party(ledger, &self.session, key, self.value.clone())?;
-                Ok(JoinOutcome::Joined { member, is_new: true })
+                Ok(JoinOutcome::Joined {
+                    member,
+                    is_new: true,
+                })
             }
         }
     }

@@ -23,10 +23,18 @@ pub(super) fn absent<L: Ledger>(session: &Session, ledger: &L) -> Option<NoSessi
     }
 }
 
-/// Checks the right to replace or delete the key of a party. A client of etcd can have a key with this name on another lease, and the right
-/// to take part does not cover such a key.
-pub(super) fn permit_party<L: Ledger>(ledger: &L, key: &[u8], lease: LeaseId) -> Result<(), L::Fault> {
-    if ledger.get(key)?.is_some_and(|kv| kv.lease != lease) { ledger.permit_claim(key, || false) } else { Ok(()) }
+/// Checks the right to replace or delete the key of a party. A client of etcd can have a key with
+/// this name on another lease, and the right to take part does not cover such a key.
+pub(super) fn permit_party<L: Ledger>(
+    ledger: &L,
+    key: &[u8],
+    lease: LeaseId,
+) -> Result<(), L::Fault> {
+    if ledger.get(key)?.is_some_and(|kv| kv.lease != lease) {
+        ledger.permit_claim(key, || false)
+    } else {
+        Ok(())
+    }
 }
 
 /// Writes the key of a new party, after its session if that is new.
@@ -41,13 +49,19 @@ pub(super) fn write_party<L: Ledger>(
     write(ledger, None, key, value, session.lease())
 }
 
-/// The party that a repeated request has found. The first repetition rewrites its key, so that [`crate::GiveUp`] can
-/// detect that more than one request has returned the party.
+/// The party that a repeated request has found. The first repetition rewrites its key, so that
+/// [`crate::GiveUp`] can detect that more than one request has returned the party.
 pub(super) fn found<L: Ledger>(ledger: &mut L, party: KeyValue) -> Result<KeyValue, L::Fault> {
     if party.version > 1 {
         return Ok(party);
     }
-    write(ledger, Some(&party), party.key.clone(), party.value.clone(), party.lease)
+    write(
+        ledger,
+        Some(&party),
+        party.key.clone(),
+        party.value.clone(),
+        party.lease,
+    )
 }
 
 /// Rewrites the key `before` and returns its new state.
@@ -62,7 +76,14 @@ pub(crate) fn write<L: Ledger>(
     ledger.put(key.clone(), value.clone(), lease)?;
     let create_revision = before.map_or(revision, |kv| kv.create_revision);
     let version = before.map_or(0, |kv| kv.version) + 1;
-    Ok(KeyValue { key, value, create_revision, mod_revision: revision, version, lease })
+    Ok(KeyValue {
+        key,
+        value,
+        create_revision,
+        mod_revision: revision,
+        version,
+        lease,
+    })
 }
 
 /// The key with this name below `prefix`.

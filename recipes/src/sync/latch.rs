@@ -1,7 +1,8 @@
-//! The countdown latch: a key with the remaining and the initial count, `<remaining> <count>`. At zero it stays open.
+//! The countdown latch: a key with the remaining and the initial count, `<remaining> <count>`. At
+//! zero it stays open.
 //!
-//! A party with a name counts once, even if its request is repeated: its name is a key. Parties without names count
-//! every time, so their clients must not repeat requests.
+//! A party with a name counts once, even if its request is repeated: its name is a key. Parties
+//! without names count every time, so their clients must not repeat requests.
 
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, LeaseId, wire};
@@ -14,7 +15,8 @@ use crate::invalid::{Invalid, check_key};
 /// Maximum initial count of a latch.
 pub const LATCH_COUNT_MAX: u32 = 65_536;
 
-/// Maximum number of parties that one command deletes. With the longest names, they fit into the budget of each user.
+/// Maximum number of parties that one command deletes. With the longest names, they fit into the
+/// budget of each user.
 pub(super) const PARTIES_AT_ONCE: usize = 4096;
 
 /// Creates a latch, if it does not exist.
@@ -28,7 +30,11 @@ pub struct SetLatch {
     pub count: u32,
 }
 
-wire!(SetLatch { key, parties, count });
+wire!(SetLatch {
+    key,
+    parties,
+    count
+});
 
 /// Counts a latch down by one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,11 +56,16 @@ pub struct DropLatch {
     pub key: Bytes,
     /// Prefix of the keys of the parties that counted.
     pub parties: Bytes,
-    /// Whether an earlier command has deleted the latch, and only its parties remain. A newer latch with the same key then stays.
+    /// Whether an earlier command has deleted the latch, and only its parties remain. A newer latch
+    /// with the same key then stays.
     pub is_continued: bool,
 }
 
-wire!(DropLatch { key, parties, is_continued });
+wire!(DropLatch {
+    key,
+    parties,
+    is_continued
+});
 
 /// State of a latch after a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +86,8 @@ pub enum LatchOutcome {
     },
     /// The latch does not exist.
     Missing,
-    /// The latch does not exist, but some of its parties remain. Repeat the command, a [`DropLatch`] with `is_continued`: it deletes more of them.
+    /// The latch does not exist, but some of its parties remain. Repeat the command, a
+    /// [`DropLatch`] with `is_continued`: it deletes more of them.
     PartiesRemain,
 }
 
@@ -98,13 +110,19 @@ fn check(key: &Bytes, parties: &Bytes) -> Result<(), Invalid> {
 
 /// The latch's key, the remaining count and the initial count. Foreign values count as no latch.
 fn status<L: Ledger>(ledger: &L, key: &Bytes) -> Result<Option<(KeyValue, u64, u64)>, L::Fault> {
-    let Some(kv) = ledger.get(key)? else { return Ok(None) };
+    let Some(kv) = ledger.get(key)? else {
+        return Ok(None);
+    };
     Ok(remaining(&kv.value).map(|(remaining, count)| (kv, remaining, count)))
 }
 
 /// The parties that one command deletes, the oldest first, and whether there are more.
 fn parties<L: Ledger>(ledger: &L, prefix: &Bytes) -> Result<(Vec<KeyValue>, bool), L::Fault> {
-    let mut parties = ledger.read(&KeyRange::prefix(prefix.clone()), PARTIES_AT_ONCE + 1, usize::MAX)?;
+    let mut parties = ledger.read(
+        &KeyRange::prefix(prefix.clone()),
+        PARTIES_AT_ONCE + 1,
+        usize::MAX,
+    )?;
     let has_more = parties.len() > PARTIES_AT_ONCE;
     parties.truncate(PARTIES_AT_ONCE);
     parties.sort_by_key(|party| party.create_revision);
@@ -123,7 +141,11 @@ impl SetLatch {
         let count = u64::from(self.count);
         match status(ledger, &self.key)? {
             Some((_, remaining, began)) if began == count => {
-                return Ok(LatchOutcome::Counted { remaining, count, is_changed: false });
+                return Ok(LatchOutcome::Counted {
+                    remaining,
+                    count,
+                    is_changed: false,
+                });
             }
             Some((_, _, began)) => return Ok(LatchOutcome::Mismatch { count: began }),
             None => {}
@@ -133,10 +155,20 @@ impl SetLatch {
         let outcome = if has_more {
             LatchOutcome::PartiesRemain
         } else {
-            ledger.put(self.key.clone(), numbers::write([count, count]), LeaseId::NONE)?;
-            LatchOutcome::Counted { remaining: count, count, is_changed: true }
+            ledger.put(
+                self.key.clone(),
+                numbers::write([count, count]),
+                LeaseId::NONE,
+            )?;
+            LatchOutcome::Counted {
+                remaining: count,
+                count,
+                is_changed: true,
+            }
         };
-        counted.iter().try_for_each(|party| ledger.delete(&party.key))?;
+        counted
+            .iter()
+            .try_for_each(|party| ledger.delete(&party.key))?;
         Ok(outcome)
     }
 }
@@ -152,21 +184,37 @@ impl CountDown {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<LatchOutcome, L::Fault> {
-        let Some((latch, remaining, count)) = status(ledger, &self.key)? else { return Ok(LatchOutcome::Missing) };
+        let Some((latch, remaining, count)) = status(ledger, &self.key)? else {
+            return Ok(LatchOutcome::Missing);
+        };
         let party = self.party();
         let has_counted = match &party {
             Some(party) => ledger.get(party)?.is_some(),
             None => false,
         };
         if remaining == 0 || has_counted {
-            return Ok(LatchOutcome::Counted { remaining, count, is_changed: false });
+            return Ok(LatchOutcome::Counted {
+                remaining,
+                count,
+                is_changed: false,
+            });
         }
         let remaining = remaining - 1;
-        write(ledger, Some(&latch), self.key.clone(), numbers::write([remaining, count]), LeaseId::NONE)?;
+        write(
+            ledger,
+            Some(&latch),
+            self.key.clone(),
+            numbers::write([remaining, count]),
+            LeaseId::NONE,
+        )?;
         if let Some(party) = party {
             ledger.put(party, Bytes::new(), LeaseId::NONE)?;
         }
-        Ok(LatchOutcome::Counted { remaining, count, is_changed: true })
+        Ok(LatchOutcome::Counted {
+            remaining,
+            count,
+            is_changed: true,
+        })
     }
 }
 
@@ -185,7 +233,13 @@ impl DropLatch {
         if is_there {
             ledger.delete(&self.key)?;
         }
-        counted.iter().try_for_each(|party| ledger.delete(&party.key))?;
-        Ok(if has_more { LatchOutcome::PartiesRemain } else { LatchOutcome::Missing })
+        counted
+            .iter()
+            .try_for_each(|party| ledger.delete(&party.key))?;
+        Ok(if has_more {
+            LatchOutcome::PartiesRemain
+        } else {
+            LatchOutcome::Missing
+        })
     }
 }

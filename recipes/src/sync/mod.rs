@@ -1,8 +1,8 @@
-//! Synchronisers: barriers, a latch, a counter, groups, a work queue, schedules and priority elections, one recipe a
-//! file.
+//! Synchronisers: barriers, a latch, a counter, groups, a work queue, schedules and priority
+//! elections, one recipe a file.
 //!
-//! Parties are keys. Further state of a recipe is a text of decimal numbers under a key of its own, for all to read.
-//! Keys and leases alone decide: a party whose session has ended no longer exists.
+//! Parties are keys. Further state of a recipe is a text of decimal numbers under a key of its own,
+//! for all to read. Keys and leases alone decide: a party whose session has ended no longer exists.
 
 mod barrier;
 pub(crate) mod candidate;
@@ -28,8 +28,8 @@ pub use keys::NoSession;
 pub(crate) use keys::write;
 pub use latch::{CountDown, DropLatch, LATCH_COUNT_MAX, LatchOutcome, SetLatch, remaining};
 pub use priority_election::{
-    Announce, AnnounceOutcome, FillVacancy, Nominate, NominateOutcome, Rank, Ranking, StepDown, StepDownOutcome,
-    candidacy_of_leader, candidates_for, election_led, leadership,
+    Announce, AnnounceOutcome, FillVacancy, Nominate, NominateOutcome, Rank, Ranking, StepDown,
+    StepDownOutcome, candidacy_of_leader, candidates_for, election_led, leadership,
 };
 pub use schedule::{Schedule, ScheduleOutcome, ScheduleTimer, SetSchedule, Tick, Timetable};
 pub use succession::successor;

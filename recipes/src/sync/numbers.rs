@@ -27,7 +27,17 @@ mod tests {
         for numbers in [[0, 0], [1, u64::MAX]] {
             assert_eq!(read(&write(numbers)), Some(numbers));
         }
-        for text in [&b""[..], b"1", b"1 2 3", b"1  2", b"+1 2", b"-1 2", b"a b", b"1 2 ", b"18446744073709551616 1"] {
+        for text in [
+            &b""[..],
+            b"1",
+            b"1 2 3",
+            b"1  2",
+            b"+1 2",
+            b"-1 2",
+            b"a b",
+            b"1 2 ",
+            b"18446744073709551616 1",
+        ] {
             assert_eq!(read::<2>(text), None, "{text:?}");
         }
     }

@@ -1,19 +1,21 @@
-//! The priority election: a leader stays until it leaves. Its successor is the candidate with the highest priority;
-//! among equals, the oldest.
+//! The priority election: a leader stays until it leaves. Its successor is the candidate with the
+//! highest priority; among equals, the oldest.
 //!
 //! ```text
 //! <prefix>candidates/<lease in hex>   each candidate, the leader too: a line of JSON, then its proclamation ([`Candidate`])
 //! <prefix>leader                      the leader's session, on its lease, and since when it leads; rewritten only when the leader changes, so its mod revision is the term
 //! ```
 //!
-//! - In etcd's elections the oldest key always leads. So this election has a layout of its own, and etcd's clients
-//!   cannot take part.
-//! - The leadership passes on in the revision in which the leader leaves. If its session ends, the state machine
-//!   appoints the successor. No candidate has to be connected.
-//! - A command reads only a few keys. It finds the order in the index of contenders (`succession.rs`).
+//! - In etcd's elections the oldest key always leads. So this election has a layout of its own, and
+//!   etcd's clients cannot take part.
+//! - The leadership passes on in the revision in which the leader leaves. If its session ends, the
+//!   state machine appoints the successor. No candidate has to be connected.
+//! - A command reads only a few keys. It finds the order in the index of contenders
+//!   (`succession.rs`).
 //! - Terms rise with every change of the leader, even if the successor's candidacy is older.
-//! - A vacancy arises only if a client deletes keys directly, if a new leader's client disconnects before it gets
-//!   the answer, or if a session that ends leads very many candidates. A waiting candidate fills it with [`FillVacancy`].
+//! - A vacancy arises only if a client deletes keys directly, if a new leader's client disconnects
+//!   before it gets the answer, or if a session that ends leads very many candidates. A waiting
+//!   candidate fills it with [`FillVacancy`].
 
 use std::cmp::Reverse;
 
@@ -28,7 +30,8 @@ use crate::permission::{Owner, RequiredPermission};
 use crate::session::check_lease;
 use crate::{Ledger, Session, contender_key};
 
-/// Part of the keys of all priority elections, before their names. The state machine recognises a leadership by it.
+/// Part of the keys of all priority elections, before their names. The state machine recognises a
+/// leadership by it.
 const ELECTIONS: &[u8] = b"/priority-elections/";
 
 const LEADER: &[u8] = b"leader";
@@ -40,7 +43,8 @@ pub struct Ranking {
     pub line: Vec<KeyValue>,
     /// The leader's term; `None` without a leader.
     pub term: Option<Revision>,
-    /// Beginning of the term in milliseconds since 1970; `None` also if another client wrote the leadership.
+    /// Beginning of the term in milliseconds since 1970; `None` also if another client wrote the
+    /// leadership.
     pub since_ms: Option<u64>,
 }
 
@@ -48,8 +52,10 @@ impl Ranking {
     /// The election whose keys begin with `prefix`; other `keys` are ignored.
     #[must_use]
     pub fn of<'k>(prefix: &[u8], keys: impl IntoIterator<Item = &'k KeyValue>) -> Self {
-        let (candidates, record) = (below(prefix, CANDIDATES), below(prefix, LEADER));
-        let (mut line, mut leadership) = (Vec::new(), None);
+        let candidates = below(prefix, CANDIDATES);
+        let record = below(prefix, LEADER);
+        let mut line = Vec::new();
+        let mut leadership = None;
         for kv in keys {
             if kv.key == record {
                 leadership = Some(kv);
@@ -57,11 +63,27 @@ impl Ranking {
                 line.push(kv.clone());
             }
         }
-        line.sort_by_cached_key(|kv| (Reverse(priority_in(&kv.value)), kv.create_revision, kv.key.clone()));
-        let leader = leadership.and_then(|led| Some((line.iter().position(|kv| kv.lease == led.lease)?, led)));
-        let Some((at, led)) = leader else { return Self { line, ..Self::default() } };
+        line.sort_by_cached_key(|kv| {
+            (
+                Reverse(priority_in(&kv.value)),
+                kv.create_revision,
+                kv.key.clone(),
+            )
+        });
+        let leader = leadership
+            .and_then(|led| Some((line.iter().position(|kv| kv.lease == led.lease)?, led)));
+        let Some((at, led)) = leader else {
+            return Self {
+                line,
+                ..Self::default()
+            };
+        };
         line[..=at].rotate_right(1);
-        Self { line, term: Some(led.mod_revision), since_ms: led_since(&led.value) }
+        Self {
+            line,
+            term: Some(led.mod_revision),
+            since_ms: led_since(&led.value),
+        }
     }
 }
 
@@ -70,14 +92,18 @@ impl Ranking {
 pub fn election_led(key: &Bytes) -> Option<Bytes> {
     let name = key.strip_suffix(LEADER)?.strip_suffix(b"/")?;
     let begin = name.iter().rposition(|byte| *byte == b'/')?;
-    name[..=begin].ends_with(ELECTIONS).then(|| key.slice(..=name.len()))
+    name[..=begin]
+        .ends_with(ELECTIONS)
+        .then(|| key.slice(..=name.len()))
 }
 
 /// The key of the candidacy of `lease`, if `key` is the leadership of an election in a namespace.
 #[must_use]
 pub fn candidacy_of_leader(key: &Bytes, lease: LeaseId) -> Option<Bytes> {
-    let (election, (_, rest)) = (election_led(key)?, namespace_of(key)?);
-    (rest.split(|byte| *byte == b'/').count() == 3).then(|| contender_key(&below(&election, CANDIDATES), lease))
+    let election = election_led(key)?;
+    let (_, rest) = namespace_of(key)?;
+    (rest.split(|byte| *byte == b'/').count() == 3)
+        .then(|| contender_key(&below(&election, CANDIDATES), lease))
 }
 
 /// Prefix of the keys of the candidates in the election whose leadership `key` is, if it is one.
@@ -93,39 +119,57 @@ pub fn leadership(lease: LeaseId, since_ms: u64) -> Bytes {
 }
 
 fn led_since(leadership: &[u8]) -> Option<u64> {
-    std::str::from_utf8(leadership).ok()?.split_once(' ')?.1.parse().ok()
+    std::str::from_utf8(leadership)
+        .ok()?
+        .split_once(' ')?
+        .1
+        .parse()
+        .ok()
 }
 
 /// The key of a session's candidacy, if it has one.
-fn candidacy<L: Ledger>(ledger: &L, prefix: &[u8], lease: LeaseId) -> Result<Option<KeyValue>, L::Fault> {
+fn candidacy<L: Ledger>(
+    ledger: &L,
+    prefix: &[u8],
+    lease: LeaseId,
+) -> Result<Option<KeyValue>, L::Fault> {
     let found = ledger.get(&contender_key(&below(prefix, CANDIDATES), lease))?;
     Ok(found.filter(|kv| lease.is_some() && kv.lease == lease))
 }
 
 /// The key of the candidate that leads, and its term.
 fn leader<L: Ledger>(ledger: &L, prefix: &[u8]) -> Result<Option<(KeyValue, Revision)>, L::Fault> {
-    let Some(led) = ledger.get(&below(prefix, LEADER))? else { return Ok(None) };
+    let Some(led) = ledger.get(&below(prefix, LEADER))? else {
+        return Ok(None);
+    };
     Ok(candidacy(ledger, prefix, led.lease)?.map(|kv| (kv, led.mod_revision)))
 }
 
 /// The session of the first candidate in the order of succession, other than `except`.
-fn first<L: Ledger>(ledger: &mut L, prefix: &[u8], except: LeaseId) -> Result<Option<LeaseId>, L::Fault> {
+fn first<L: Ledger>(
+    ledger: &mut L,
+    prefix: &[u8],
+    except: LeaseId,
+) -> Result<Option<LeaseId>, L::Fault> {
     let folder = below(prefix, CANDIDATES);
-    Ok(successor(ledger.contenders(&folder)?, &folder, |lease| lease != except))
+    Ok(successor(ledger.contenders(&folder)?, &folder, |lease| {
+        lease != except
+    }))
 }
 
-/// Makes `next` the leader, or none. The recipe acts as a member here, because a leaving client may not write for
-/// another session.
+/// Makes `next` the leader, or none. The recipe acts as a member here, because a leaving client may
+/// not write for another session.
 fn seat<L: Ledger>(ledger: &mut L, prefix: &Bytes, next: Option<LeaseId>) -> Result<(), L::Fault> {
-    let (key, now) = (below(prefix, LEADER), ledger.time_ms());
+    let key = below(prefix, LEADER);
+    let now = ledger.time_ms();
     ledger.as_member(|ledger| match next {
         Some(lease) => ledger.put(key, leadership(lease, now), lease),
         None => ledger.delete(&key),
     })
 }
 
-/// Makes a session a candidate, or changes the value of its candidacy. A leader stays the leader, whatever its new
-/// priority.
+/// Makes a session a candidate, or changes the value of its candidacy. A leader stays the leader,
+/// whatever its new priority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Nominate {
     /// Prefix of the keys of the election; not empty.
@@ -136,7 +180,11 @@ pub struct Nominate {
     pub value: Bytes,
 }
 
-wire!(Nominate { prefix, session, value });
+wire!(Nominate {
+    prefix,
+    session,
+    value
+});
 
 /// A candidate's rank among the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -178,20 +226,25 @@ impl Nominate {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<NominateOutcome, L::Fault> {
-        let (key, lease) = (self.key(), self.session.lease());
+        let key = self.key();
+        let lease = self.session.lease();
         ledger.permit_to_take_part(&key)?;
         let before = ledger.get(&key)?;
         let is_new = before.is_none();
         let why_not = match &before {
             None => absent(&self.session, ledger),
-            Some(_) => ledger.lease_ttl(lease).is_none().then_some(NoSession::Expired),
+            Some(_) => ledger
+                .lease_ttl(lease)
+                .is_none()
+                .then_some(NoSession::Expired),
         };
         if let Some(absent) = why_not {
             return Ok(NominateOutcome::NoSession(absent));
         }
         let (ahead, leader, term) = self.rank(ledger, &key, before.as_ref())?;
         // As with every place, the first repeated request rewrites it.
-        let is_settled = |kv: &KeyValue| kv.version > 1 && kv.lease == lease && kv.value == self.value;
+        let is_settled =
+            |kv: &KeyValue| kv.version > 1 && kv.lease == lease && kv.value == self.value;
         let candidate = match before {
             Some(kv) if is_settled(&kv) => kv,
             before => {
@@ -208,11 +261,17 @@ impl Nominate {
             seat(ledger, &self.prefix, Some(leader.lease))?;
         }
         let term = term.unwrap_or_else(|| ledger.revision());
-        Ok(NominateOutcome::Ranked(Box::new(Rank { candidate, is_new, ahead, leader, term })))
+        Ok(NominateOutcome::Ranked(Box::new(Rank {
+            candidate,
+            is_new,
+            ahead,
+            leader,
+            term,
+        })))
     }
 
-    /// The rank that the candidate gets: the number of candidates before it, the leader if that is another one, and the
-    /// term. Without a term, this command has to appoint the leader.
+    /// The rank that the candidate gets: the number of candidates before it, the leader if that is
+    /// another one, and the term. Without a term, this command has to appoint the leader.
     fn rank<L: Ledger>(
         &self,
         ledger: &mut L,
@@ -226,15 +285,19 @@ impl Nominate {
         let (leader, term) = leader(ledger, &self.prefix)?.unzip();
         let created = before.map_or_else(|| ledger.revision(), |kv| kv.create_revision);
         let own = (Reverse(priority_in(&self.value)), created, &key[..]);
-        let waits = |other: &[u8]| other != own.2 && leader.as_ref().is_none_or(|leader| leader.key != other);
+        let waits = |other: &[u8]| {
+            other != own.2 && leader.as_ref().is_none_or(|leader| leader.key != other)
+        };
         let folder = below(&self.prefix, CANDIDATES);
-        let ahead =
-            positions(ledger.contenders(&folder)?, &folder).filter(|other| *other < own && waits(other.2)).count();
+        let ahead = positions(ledger.contenders(&folder)?, &folder)
+            .filter(|other| *other < own && waits(other.2))
+            .count();
         Ok(match leader {
             Some(leader) => (ahead + 1, Some(leader), term),
             None if ahead == 0 => (0, None, None),
             None => {
-                let next = first(ledger, &self.prefix, self.session.lease())?.unwrap_or(LeaseId::NONE);
+                let next =
+                    first(ledger, &self.prefix, self.session.lease())?.unwrap_or(LeaseId::NONE);
                 (ahead, candidacy(ledger, &self.prefix, next)?, None)
             }
         })
@@ -254,7 +317,12 @@ pub struct StepDown {
     pub successor: Option<LeaseId>,
 }
 
-wire!(StepDown { prefix, lease, term, successor });
+wire!(StepDown {
+    prefix,
+    lease,
+    term,
+    successor
+});
 
 /// Outcome of [`StepDown`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -279,7 +347,11 @@ impl StepDown {
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission::of(Owner::Contender { prefix: &self.prefix, folder: CANDIDATES, lease: self.lease })
+        RequiredPermission::of(Owner::Contender {
+            prefix: &self.prefix,
+            folder: CANDIDATES,
+            lease: self.lease,
+        })
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<StepDownOutcome, L::Fault> {
@@ -293,7 +365,9 @@ impl StepDown {
             return Ok(StepDownOutcome::NotLeader { term });
         }
         let next = match self.successor {
-            Some(named) => candidacy(ledger, &self.prefix, named)?.map(|_| named).filter(|_| named != self.lease),
+            Some(named) => candidacy(ledger, &self.prefix, named)?
+                .map(|_| named)
+                .filter(|_| named != self.lease),
             None if leads => first(ledger, &self.prefix, self.lease)?,
             None => None,
         };
@@ -343,7 +417,11 @@ pub struct Announce {
     pub value: Bytes,
 }
 
-wire!(Announce { leadership, term, value });
+wire!(Announce {
+    leadership,
+    term,
+    value
+});
 
 /// Outcome of [`Announce`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -361,10 +439,15 @@ pub enum AnnounceOutcome {
 }
 
 impl Announce {
-    /// The announcement of the leader in this term, for the election whose keys begin with `prefix`.
+    /// The announcement of the leader in this term, for the election whose keys begin with
+    /// `prefix`.
     #[must_use]
     pub fn new(prefix: &[u8], term: Revision, value: Bytes) -> Self {
-        Self { leadership: below(prefix, LEADER), term, value }
+        Self {
+            leadership: below(prefix, LEADER),
+            term,
+            value,
+        }
     }
 
     pub(crate) fn check(&self) -> Result<(), Invalid> {
@@ -383,12 +466,26 @@ impl Announce {
             return Ok(AnnounceOutcome::NotLeader { term });
         };
         let priority = priority_in(&leader.value);
-        let value = Candidate { priority, ..Candidate::read(&self.value) }.write();
-        let leader = write(ledger, Some(&leader), leader.key.clone(), value, leader.lease)?;
+        let value = Candidate {
+            priority,
+            ..Candidate::read(&self.value)
+        }
+        .write();
+        let leader = write(
+            ledger,
+            Some(&leader),
+            leader.key.clone(),
+            value,
+            leader.lease,
+        )?;
         Ok(AnnounceOutcome::Announced { leader })
     }
 }
 
 fn check_prefix(prefix: &Bytes) -> Result<(), Invalid> {
-    if prefix.is_empty() { Err(Invalid::EmptyPrefix) } else { check_key(&below(prefix, LEADER)) }
+    if prefix.is_empty() {
+        Err(Invalid::EmptyPrefix)
+    } else {
+        check_key(&below(prefix, LEADER))
+    }
 }

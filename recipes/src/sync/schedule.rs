@@ -5,11 +5,14 @@
 //! /_timers/<namespace>/schedules/<name>      {"until_ms":1797562800000,"queue":"jobs"}, where the leader finds it
 //! ```
 //!
-//! - Recipes have no clock. The leader proposes that the schedule was due at a time, and names its next time. The
-//!   command has an effect only if the time is the recorded one, so each time comes once, even if the leader changes.
-//! - At most one message is open. While the last one is in the queue or on loan, further ones are skipped and counted.
-//! - Only a client that may send to the queue can set the schedule. The queue is in the same namespace. Other clients can
-//!   rewrite the schedule but not its timer, so a schedule stops if it names another queue than its timer.
+//! - Recipes have no clock. The leader proposes that the schedule was due at a time, and names its
+//!   next time. The command has an effect only if the time is the recorded one, so each time comes
+//!   once, even if the leader changes.
+//! - At most one message is open. While the last one is in the queue or on loan, further ones are
+//!   skipped and counted.
+//! - Only a client that may send to the queue can set the schedule. The queue is in the same
+//!   namespace. Other clients can rewrite the schedule but not its timer, so a schedule stops if it
+//!   names another queue than its timer.
 
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, LeaseId, wire};
@@ -62,11 +65,18 @@ pub struct Timetable {
     pub queue: String,
     /// `None` keeps the present state.
     pub paused: Option<bool>,
-    /// Its next time in milliseconds since 1970. An active schedule with the same definition keeps the recorded one.
+    /// Its next time in milliseconds since 1970. An active schedule with the same definition keeps
+    /// the recorded one.
     pub next_at_ms: u64,
 }
 
-wire!(Timetable { cron, time_zone, queue, paused, next_at_ms });
+wire!(Timetable {
+    cron,
+    time_zone,
+    queue,
+    paused,
+    next_at_ms
+});
 
 /// Creates, changes or deletes a schedule. An open message stays.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,7 +102,12 @@ pub struct Tick {
     pub value: Bytes,
 }
 
-wire!(Tick { key, due_ms, next_ms, value });
+wire!(Tick {
+    key,
+    due_ms,
+    next_ms,
+    value
+});
 
 /// Outcome of [`SetSchedule`] and [`Tick`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,7 +126,9 @@ impl Schedule {
     }
 
     fn write(&self) -> Bytes {
-        serde_json::to_vec(self).expect("a schedule is texts and numbers").into()
+        serde_json::to_vec(self)
+            .expect("a schedule is texts and numbers")
+            .into()
     }
 }
 
@@ -123,7 +140,9 @@ impl ScheduleTimer {
     }
 
     fn write(&self) -> Bytes {
-        serde_json::to_vec(self).expect("a timer is a number and a text").into()
+        serde_json::to_vec(self)
+            .expect("a timer is a number and a text")
+            .into()
     }
 }
 
@@ -134,7 +153,8 @@ fn queues(schedule: &[u8]) -> Option<String> {
     (is_name(namespace) && is_name(name)).then(|| format!("/{namespace}/queues/"))
 }
 
-/// Prefix of the keys of messages in a queue of the schedule's namespace; `None` if the names are invalid.
+/// Prefix of the keys of messages in a queue of the schedule's namespace; `None` if the names are
+/// invalid.
 fn messages(schedule: &[u8], queue: &str) -> Option<Bytes> {
     let queues = queues(schedule)?;
     is_name(queue).then(|| format!("{queues}{queue}/").into())
@@ -157,7 +177,13 @@ fn set_timer<L: Ledger>(
     schedule: Option<&Schedule>,
 ) -> Result<(), L::Fault> {
     let wanted = schedule.and_then(|schedule| {
-        Some(ScheduleTimer { until_ms: schedule.next_at_ms?, queue: schedule.queue.clone() }.write())
+        Some(
+            ScheduleTimer {
+                until_ms: schedule.next_at_ms?,
+                queue: schedule.queue.clone(),
+            }
+            .write(),
+        )
     });
     if wanted.as_ref() == before.map(|kv| &kv.value) {
         return Ok(());
@@ -170,7 +196,10 @@ fn set_timer<L: Ledger>(
 
 impl SetSchedule {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
-        let queue = self.timetable.as_ref().map_or("any", |timetable| timetable.queue.as_str());
+        let queue = self
+            .timetable
+            .as_ref()
+            .map_or("any", |timetable| timetable.queue.as_str());
         let messages = messages(&self.key, queue).ok_or(Invalid::BadName)?;
         check_key(&below(&messages, &[b'0'; ID_BYTES]))?;
         check_key(&timer_key(&self.key))
@@ -184,10 +213,19 @@ impl SetSchedule {
                 ledger.delete(&self.key)?;
             }
             set_timer(ledger, &self.key, timer.as_ref(), None)?;
-            return Ok(ScheduleOutcome { schedule: None, is_new: false });
+            return Ok(ScheduleOutcome {
+                schedule: None,
+                is_new: false,
+            });
         };
         let known = before.and_then(|kv| Schedule::read(&kv.value));
-        let Timetable { cron, time_zone, queue, paused, next_at_ms } = timetable;
+        let Timetable {
+            cron,
+            time_zone,
+            queue,
+            paused,
+            next_at_ms,
+        } = timetable;
         if let Some(messages) = messages(&self.key, &queue) {
             ledger.permit_to_take_part(&below(&messages, &[b'0'; ID_BYTES]))?;
         }
@@ -196,12 +234,22 @@ impl SetSchedule {
         let next_at_ms = was.next_at_ms.filter(|_| is_on_time).unwrap_or(next_at_ms);
         let paused = paused.unwrap_or(was.paused);
         let next_at_ms = (!paused).then_some(next_at_ms);
-        let schedule = Schedule { cron, time_zone, queue, paused, next_at_ms, ..was };
+        let schedule = Schedule {
+            cron,
+            time_zone,
+            queue,
+            paused,
+            next_at_ms,
+            ..was
+        };
         if known.as_ref() != Some(&schedule) {
             ledger.put(self.key.clone(), schedule.write(), LeaseId::NONE)?;
         }
         set_timer(ledger, &self.key, timer.as_ref(), Some(&schedule))?;
-        Ok(ScheduleOutcome { schedule: Some(schedule), is_new: known.is_none() })
+        Ok(ScheduleOutcome {
+            schedule: Some(schedule),
+            is_new: known.is_none(),
+        })
     }
 }
 
@@ -219,19 +267,29 @@ impl Tick {
     /// The keys of the schedule, and of the queues that it can name.
     pub(crate) fn keys(&self) -> Vec<KeyRange> {
         let queues = queues(&self.key).map(|queues| KeyRange::prefix(queues.into()));
-        queues.into_iter().chain([KeyRange::Single(self.key.clone())]).collect()
+        queues
+            .into_iter()
+            .chain([KeyRange::Single(self.key.clone())])
+            .collect()
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ScheduleOutcome, L::Fault> {
         let timer = timer(ledger, &self.key)?;
-        let known = ledger.get(&self.key)?.and_then(|kv| Schedule::read(&kv.value));
+        let known = ledger
+            .get(&self.key)?
+            .and_then(|kv| Schedule::read(&kv.value));
         let permitted = timer.as_ref().and_then(|kv| ScheduleTimer::read(&kv.value));
-        let known = known.filter(|schedule| permitted.is_some_and(|timer| timer.queue == schedule.queue));
-        let found = known.and_then(|schedule| Some((messages(&self.key, &schedule.queue)?, schedule)));
+        let known =
+            known.filter(|schedule| permitted.is_some_and(|timer| timer.queue == schedule.queue));
+        let found =
+            known.and_then(|schedule| Some((messages(&self.key, &schedule.queue)?, schedule)));
         let Some((messages, mut schedule)) = found else {
             // Another client has deleted the schedule, or written a foreign value or another queue.
             set_timer(ledger, &self.key, timer.as_ref(), None)?;
-            return Ok(ScheduleOutcome { schedule: None, is_new: false });
+            return Ok(ScheduleOutcome {
+                schedule: None,
+                is_new: false,
+            });
         };
         if schedule.next_at_ms == Some(self.due_ms) {
             let is_open = match &schedule.message {
@@ -243,12 +301,19 @@ impl Tick {
                 schedule.skipped = schedule.skipped.saturating_add(1);
             } else {
                 let message = id(ledger.revision());
-                ledger.put(below(&messages, message.as_bytes()), self.value.clone(), LeaseId::NONE)?;
+                ledger.put(
+                    below(&messages, message.as_bytes()),
+                    self.value.clone(),
+                    LeaseId::NONE,
+                )?;
                 (schedule.last_at_ms, schedule.message) = (Some(self.due_ms), Some(message));
             }
             ledger.put(self.key.clone(), schedule.write(), LeaseId::NONE)?;
         }
         set_timer(ledger, &self.key, timer.as_ref(), Some(&schedule))?;
-        Ok(ScheduleOutcome { schedule: Some(schedule), is_new: false })
+        Ok(ScheduleOutcome {
+            schedule: Some(schedule),
+            is_new: false,
+        })
     }
 }

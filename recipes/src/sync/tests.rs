@@ -29,7 +29,11 @@ pub(super) fn existing(id: i64) -> Session {
 
 /// A lease that is not a session's.
 pub(super) fn opening(id: i64) -> OpenSession {
-    OpenSession { lease: lease(id), ttl: 10, record: None }
+    OpenSession {
+        lease: lease(id),
+        ttl: 10,
+        record: None,
+    }
 }
 
 /// A store with leases 1 to `count`.
@@ -54,13 +58,19 @@ where
 /// Names of the keys below `prefix`.
 pub(super) fn names(ledger: &MemoryLedger, prefix: &'static str) -> Vec<String> {
     let below = KeyRange::prefix(prefix.into());
-    ledger.range(&below).map(|kv| String::from_utf8(kv.key[prefix.len()..].to_vec()).unwrap()).collect()
+    ledger
+        .range(&below)
+        .map(|kv| String::from_utf8(kv.key[prefix.len()..].to_vec()).unwrap())
+        .collect()
 }
 
 /// The value of a key.
 pub(super) fn value(ledger: &MemoryLedger, key: &'static str) -> Option<String> {
     let range = KeyRange::Single(key.into());
-    ledger.range(&range).next().map(|kv| String::from_utf8(kv.value.to_vec()).unwrap())
+    ledger
+        .range(&range)
+        .next()
+        .map(|kv| String::from_utf8(kv.value.to_vec()).unwrap())
 }
 
 fn bytes() -> impl Strategy<Value = Bytes> {
@@ -77,7 +87,10 @@ fn open_strategy() -> impl Strategy<Value = OpenSession> {
 }
 
 fn session() -> impl Strategy<Value = Session> {
-    prop_oneof![any::<i64>().prop_map(existing), open_strategy().prop_map(Session::New)]
+    prop_oneof![
+        any::<i64>().prop_map(existing),
+        open_strategy().prop_map(Session::New)
+    ]
 }
 
 fn command() -> impl Strategy<Value = Command> {
@@ -131,14 +144,32 @@ fn the_binary_form_is_fixed() {
     let form = |command: Command| command.encode();
     let hold = Command::HoldBarrier(HoldBarrier { key: "b".into() });
     assert_eq!(form(hold).as_ref(), b"\x19\x01\0\0\0b");
-    let enter = Enter { prefix: "d/".into(), record: "r".into(), session: existing(7), count: 3 };
-    assert_eq!(form(Command::Enter(enter)).as_ref(), b"\x1a\x02\0\0\0d/\x01\0\0\0r\0\x07\0\0\0\0\0\0\0\x03\0\0\0");
-    let leave = Leave { prefix: "d/".into(), record: "r".into(), lease: lease(7), generation: Some(2) };
+    let enter = Enter {
+        prefix: "d/".into(),
+        record: "r".into(),
+        session: existing(7),
+        count: 3,
+    };
+    assert_eq!(
+        form(Command::Enter(enter)).as_ref(),
+        b"\x1a\x02\0\0\0d/\x01\0\0\0r\0\x07\0\0\0\0\0\0\0\x03\0\0\0"
+    );
+    let leave = Leave {
+        prefix: "d/".into(),
+        record: "r".into(),
+        lease: lease(7),
+        generation: Some(2),
+    };
     assert_eq!(
         form(Command::Leave(leave)).as_ref(),
         b"\x1b\x02\0\0\0d/\x01\0\0\0r\x07\0\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0"
     );
-    let increment = Increment { key: "c".into(), by: -1, min: Some(0), max: None };
+    let increment = Increment {
+        key: "c".into(),
+        by: -1,
+        min: Some(0),
+        max: None,
+    };
     assert_eq!(
         form(Command::Increment(increment)).as_ref(),
         b"\x20\x01\0\0\0c\xff\xff\xff\xff\xff\xff\xff\xff\x01\0\0\0\0\0\0\0\0\0"
@@ -149,5 +180,8 @@ fn the_binary_form_is_fixed() {
         token: Revision::new(5),
         verdict: Verdict::Return { delay: None },
     };
-    assert_eq!(form(Command::Settle(settle)).as_ref(), b"\x25\x01\0\0\0m\x01\0\0\0h\x05\0\0\0\0\0\0\0\x01\0");
+    assert_eq!(
+        form(Command::Settle(settle)).as_ref(),
+        b"\x25\x01\0\0\0m\x01\0\0\0h\x05\0\0\0\0\0\0\0\x01\0"
+    );
 }

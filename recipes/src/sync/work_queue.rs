@@ -1,4 +1,5 @@
-//! The work queue: messages in order of arrival. Each is on loan to one consumer until that consumer settles it.
+//! The work queue: messages in order of arrival. Each is on loan to one consumer until that
+//! consumer settles it.
 //!
 //! ```text
 //! <messages><id>   a message, raw; its version is one more than the number of its loans
@@ -6,16 +7,16 @@
 //! <dead><id>       a message of another queue, that of dead letters
 //! ```
 //!
-//! - Taking a message lends it. When the consumer's lease ends, the hold is deleted, and the message can be taken
-//!   again.
-//! - A loan has a token, the create revision of its hold. A consumer whose loan is over cannot settle the message any
-//!   more.
+//! - Taking a message lends it. When the consumer's lease ends, the hold is deleted, and the
+//!   message can be taken again.
+//! - A loan has a token, the create revision of its hold. A consumer whose loan is over cannot
+//!   settle the message any more.
 //! - All times are those of leases, so the log alone decides when a message can be taken.
-//! - A message that was taken as often as the queue allows, and never settled, becomes a dead letter when it would be
-//!   taken again.
+//! - A message that was taken as often as the queue allows, and never settled, becomes a dead
+//!   letter when it would be taken again.
 //!
-//! The keys of messages are those of etcd's recipe. Its consumers take a message by deleting it, so they process it at
-//! most once.
+//! The keys of messages are those of etcd's recipe. Its consumers take a message by deleting it, so
+//! they process it at most once.
 
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, Revision, wire};
@@ -29,7 +30,8 @@ use crate::{Ledger, OpenSession, Session};
 /// Maximum number of dead letters that one command moves; the next command continues.
 const DEAD_AT_ONCE: usize = 16;
 
-/// Size in bytes of the dead letters after which a command moves no further one; the next command continues.
+/// Size in bytes of the dead letters after which a command moves no further one; the next command
+/// continues.
 const DEAD_BYTES_AT_ONCE: usize = 1024 * 1024;
 
 /// Value of a hold that is a delay.
@@ -48,7 +50,12 @@ pub struct Send {
     pub delay: Option<OpenSession>,
 }
 
-wire!(Send { messages, holds, value, delay });
+wire!(Send {
+    messages,
+    holds,
+    value,
+    delay
+});
 
 /// Takes the oldest available message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,11 +68,18 @@ pub struct Take {
     pub dead: Bytes,
     /// Key with the maximum number of loans of a message; without it there is no limit.
     pub attempts_max: Bytes,
-    /// The consumer: the loan lasts as long as this session, which may be a lease for this one loan.
+    /// The consumer: the loan lasts as long as this session, which may be a lease for this one
+    /// loan.
     pub session: Session,
 }
 
-wire!(Take { messages, holds, dead, attempts_max, session });
+wire!(Take {
+    messages,
+    holds,
+    dead,
+    attempts_max,
+    session
+});
 
 /// Settles a message on loan.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +94,12 @@ pub struct Settle {
     pub verdict: Verdict,
 }
 
-wire!(Settle { message, hold, token, verdict });
+wire!(Settle {
+    message,
+    hold,
+    token,
+    verdict
+});
 
 /// Result of processing a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,7 +134,8 @@ pub enum TakeOutcome {
     },
     /// The session cannot take part. Nothing was written.
     NoSession(NoSession),
-    /// This request was answered before with a message whose loan is over: it was settled, or the lease has ended.
+    /// This request was answered before with a message whose loan is over: it was settled, or the
+    /// lease has ended.
     Over,
 }
 
@@ -158,7 +178,9 @@ pub(super) fn id(revision: Revision) -> String {
 
 fn delay_is_plain(delay: Option<&OpenSession>) -> Result<(), Invalid> {
     match delay {
-        Some(OpenSession { record: Some(_), .. }) => Err(Invalid::RecordContends),
+        Some(OpenSession {
+            record: Some(_), ..
+        }) => Err(Invalid::RecordContends),
         Some(lease) => lease.check(),
         None => Ok(()),
     }
@@ -170,25 +192,40 @@ impl Send {
         delay_is_plain(self.delay.as_ref())
     }
 
-    /// A lease that exists already causes no delay: the id was chosen for this message, so it should be unused.
+    /// A lease that exists already causes no delay: the id was chosen for this message, so it
+    /// should be unused.
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<Bytes, L::Fault> {
         let id = id(ledger.revision());
         let key = below(&self.messages, id.as_bytes());
         let before = ledger.get(&key)?;
-        let delay = self.delay.as_ref().filter(|delay| ledger.lease_ttl(delay.lease).is_none());
+        let delay = self
+            .delay
+            .as_ref()
+            .filter(|delay| ledger.lease_ttl(delay.lease).is_none());
         if let Some(delay) = delay {
             let hold = below(&self.holds, id.as_bytes());
             delay.write(Some(&hold), ledger)?;
             ledger.put(hold, Bytes::from_static(DELAY), delay.lease)?;
         }
-        write(ledger, before.as_ref(), key, self.value.clone(), LeaseId::NONE).map(|message| message.key)
+        write(
+            ledger,
+            before.as_ref(),
+            key,
+            self.value.clone(),
+            LeaseId::NONE,
+        )
+        .map(|message| message.key)
     }
 }
 
 impl Take {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         check_prefixes(&[&self.messages, &self.holds, &self.dead])?;
-        let is_inside = |key: &Bytes| [&self.messages, &self.holds, &self.dead].iter().any(|at| key.starts_with(at));
+        let is_inside = |key: &Bytes| {
+            [&self.messages, &self.holds, &self.dead]
+                .iter()
+                .any(|at| key.starts_with(at))
+        };
         if is_inside(&self.attempts_max) {
             return Err(Invalid::RecordContends);
         }
@@ -218,7 +255,9 @@ impl Take {
                 may_be_more = true;
                 break;
             }
-            let Some(message) = ledger.get(&key)? else { continue };
+            let Some(message) = ledger.get(&key)? else {
+                continue;
+            };
             if times_taken(&message) < attempts_max {
                 taken = Some(message);
                 break;
@@ -229,29 +268,65 @@ impl Take {
         let id_of = |message: &KeyValue| message.key.slice(self.messages.len()..);
         for letter in &dead {
             ledger.delete(&letter.key)?;
-            ledger.put(below(&self.dead, &id_of(letter)), letter.value.clone(), LeaseId::NONE)?;
+            ledger.put(
+                below(&self.dead, &id_of(letter)),
+                letter.value.clone(),
+                LeaseId::NONE,
+            )?;
         }
-        let Some(before) = taken else { return Ok(TakeOutcome::Empty { try_again: may_be_more && !dead.is_empty() }) };
+        let Some(before) = taken else {
+            return Ok(TakeOutcome::Empty {
+                try_again: may_be_more && !dead.is_empty(),
+            });
+        };
         let attempt = times_taken(&before) + 1;
         let hold = below(&self.holds, &id_of(&before));
         self.session.open_for(&hold, ledger)?;
-        let hold = write(ledger, None, hold, attempt.to_string().into(), self.session.lease())?;
-        let message = write(ledger, Some(&before), before.key.clone(), before.value.clone(), before.lease)?;
-        Ok(TakeOutcome::Taken { message, hold, attempt })
+        let hold = write(
+            ledger,
+            None,
+            hold,
+            attempt.to_string().into(),
+            self.session.lease(),
+        )?;
+        let message = write(
+            ledger,
+            Some(&before),
+            before.key.clone(),
+            before.value.clone(),
+            before.lease,
+        )?;
+        Ok(TakeOutcome::Taken {
+            message,
+            hold,
+            attempt,
+        })
     }
 
     fn attempts_max<L: Ledger>(&self, ledger: &L) -> Result<u64, L::Fault> {
-        let setting = ledger.get(&self.attempts_max)?.and_then(|kv| numbers::read(&kv.value));
+        let setting = ledger
+            .get(&self.attempts_max)?
+            .and_then(|kv| numbers::read(&kv.value));
         Ok(setting.map_or(u64::MAX, |[attempts]| attempts.max(1)))
     }
 
     /// The oldest messages without a hold, as many as one command examines.
     fn open_messages<L: Ledger>(&self, ledger: &mut L) -> Result<Vec<Bytes>, L::Fault> {
-        // Another client may have given its message any name. One that is too long for the other keys is never taken.
-        let fits = |name: &[u8]| [&self.holds, &self.dead].iter().all(|at| check_key(&below(at, name)).is_ok());
-        let available = ledger.available_messages(&self.messages, &self.holds)?.iter();
+        // Another client may have given its message any name. One that is too long for the other
+        // keys is never taken.
+        let fits = |name: &[u8]| {
+            [&self.holds, &self.dead]
+                .iter()
+                .all(|at| check_key(&below(at, name)).is_ok())
+        };
+        let available = ledger
+            .available_messages(&self.messages, &self.holds)?
+            .iter();
         let open = available.filter(|message| fits(&message.key[self.messages.len()..]));
-        Ok(open.take(DEAD_AT_ONCE + 1).map(|message| message.key.clone()).collect())
+        Ok(open
+            .take(DEAD_AT_ONCE + 1)
+            .map(|message| message.key.clone())
+            .collect())
     }
 }
 
@@ -279,7 +354,9 @@ impl Settle {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<SettleOutcome, L::Fault> {
         let hold = ledger.get(&self.hold)?;
-        let Some(hold) = hold.filter(|hold| hold.create_revision == self.token && hold.value != DELAY) else {
+        let Some(hold) =
+            hold.filter(|hold| hold.create_revision == self.token && hold.value != DELAY)
+        else {
             return Ok(SettleOutcome::Lost);
         };
         match &self.verdict {

@@ -1,7 +1,8 @@
 //! A store of keys and leases in ordered maps.
 //!
-//! It counts revisions like etcd, and asserts the rules for a ledger: reads before writes, no key written twice in a
-//! revision, no use of missing leases. It has no clock, and does not end leases together with keys.
+//! It counts revisions like etcd, and asserts the rules for a ledger: reads before writes, no key
+//! written twice in a revision, no use of missing leases. It has no clock, and does not end leases
+//! together with keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -98,12 +99,18 @@ impl MemoryLedger {
         is_free
     }
 
-    /// Ends a lease. Its keys are deleted in one revision, except a leadership that has a successor.
+    /// Ends a lease. Its keys are deleted in one revision, except a leadership that has a
+    /// successor.
     pub fn revoke(&mut self, lease: LeaseId) {
         if self.leases.remove(&lease).is_none() {
             return;
         }
-        let ended: Vec<Bytes> = self.keys.values().filter(|kv| kv.lease == lease).map(|kv| kv.key.clone()).collect();
+        let ended: Vec<Bytes> = self
+            .keys
+            .values()
+            .filter(|kv| kv.lease == lease)
+            .map(|kv| kv.key.clone())
+            .collect();
         let next_leader = |key: &Bytes| {
             let folder = candidates_for(key)?;
             let Ok(line) = self.contenders(&folder);
@@ -133,11 +140,19 @@ impl MemoryLedger {
     /// The same store without derived state, like a member that has just started.
     #[must_use]
     pub fn restarted(&self) -> Self {
-        Self { queues: BTreeMap::new(), ..self.clone() }
+        Self {
+            queues: BTreeMap::new(),
+            ..self.clone()
+        }
     }
 
     fn delete_where(&mut self, is_meant: impl Fn(&KeyValue) -> bool) {
-        let keys: Vec<Bytes> = self.keys.values().filter(|kv| is_meant(kv)).map(|kv| kv.key.clone()).collect();
+        let keys: Vec<Bytes> = self
+            .keys
+            .values()
+            .filter(|kv| is_meant(kv))
+            .map(|kv| kv.key.clone())
+            .collect();
         for key in &keys {
             let Ok(()) = self.delete(key);
         }
@@ -153,11 +168,17 @@ impl MemoryLedger {
     }
 
     fn assert_no_write_yet(&self) {
-        assert!(self.written.is_empty() && !self.has_granted, "a recipe reads first and writes last");
+        assert!(
+            self.written.is_empty() && !self.has_granted,
+            "a recipe reads first and writes last"
+        );
     }
 
     fn queues_of(&mut self, key: &Bytes) -> impl Iterator<Item = &mut Queue> {
-        self.queues.iter_mut().filter(|(prefix, _)| key.starts_with(prefix)).map(|(_, queue)| queue)
+        self.queues
+            .iter_mut()
+            .filter(|(prefix, _)| key.starts_with(prefix))
+            .map(|(_, queue)| queue)
     }
 }
 
@@ -189,11 +210,19 @@ impl Ledger for MemoryLedger {
         }))
     }
 
-    fn available_messages(&mut self, messages: &Bytes, holds: &Bytes) -> Result<&Queue, Infallible> {
+    fn available_messages(
+        &mut self,
+        messages: &Bytes,
+        holds: &Bytes,
+    ) -> Result<&Queue, Infallible> {
         self.assert_no_write_yet();
         let is_held = |name: &[u8]| self.keys.contains_key(&Bytes::from([holds, name].concat()));
         self.available = Queue::default();
-        for kv in self.keys.values().filter(|kv| kv.key.starts_with(messages) && !is_held(&kv.key[messages.len()..])) {
+        for kv in self
+            .keys
+            .values()
+            .filter(|kv| kv.key.starts_with(messages) && !is_held(&kv.key[messages.len()..]))
+        {
             self.available.join(kv);
         }
         Ok(&self.available)
@@ -210,22 +239,39 @@ impl Ledger for MemoryLedger {
 
     fn put(&mut self, key: Bytes, value: Bytes, lease: LeaseId) -> Result<(), Infallible> {
         assert!(!key.is_empty(), "a key has at least one byte");
-        assert!(!lease.is_some() || self.leases.contains_key(&lease), "lease {lease} does not exist");
-        assert!(self.written.insert(key.clone()), "{key:?} is written twice in one revision");
+        assert!(
+            !lease.is_some() || self.leases.contains_key(&lease),
+            "lease {lease} does not exist"
+        );
+        assert!(
+            self.written.insert(key.clone()),
+            "{key:?} is written twice in one revision"
+        );
         let revision = self.revision.next();
         let before = self.keys.get(&key);
         let create_revision = before.map_or(revision, |kv| kv.create_revision);
         let version = before.map_or(1, |kv| kv.version + 1);
-        let kv = KeyValue { key: key.clone(), value, create_revision, mod_revision: revision, version, lease };
+        let kv = KeyValue {
+            key: key.clone(),
+            value,
+            create_revision,
+            mod_revision: revision,
+            version,
+            lease,
+        };
         self.queues_of(&key).for_each(|queue| queue.join(&kv));
         self.keys.insert(key, kv);
         Ok(())
     }
 
     fn delete(&mut self, key: &Bytes) -> Result<(), Infallible> {
-        assert!(self.written.insert(key.clone()), "{key:?} is written twice in one revision");
+        assert!(
+            self.written.insert(key.clone()),
+            "{key:?} is written twice in one revision"
+        );
         let before = self.keys.remove(key).expect("a key that is deleted exists");
-        self.queues_of(key).for_each(|queue| queue.remove(before.create_revision, key));
+        self.queues_of(key)
+            .for_each(|queue| queue.remove(before.create_revision, key));
         Ok(())
     }
 
@@ -238,7 +284,12 @@ impl Ledger for MemoryLedger {
         false
     }
 
-    fn read(&self, range: &KeyRange, limit: usize, bytes_max: usize) -> Result<Vec<KeyValue>, Infallible> {
+    fn read(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+        bytes_max: usize,
+    ) -> Result<Vec<KeyValue>, Infallible> {
         self.assert_no_write_yet();
         let mut bytes = 0;
         let fits = |kv: &&KeyValue| {
@@ -246,7 +297,12 @@ impl Ledger for MemoryLedger {
             bytes += kv.value.len();
             fits
         };
-        Ok(self.range(range).take(limit).take_while(fits).cloned().collect())
+        Ok(self
+            .range(range)
+            .take(limit)
+            .take_while(fits)
+            .cloned()
+            .collect())
     }
 
     fn has_written(&self, key: &Bytes) -> bool {

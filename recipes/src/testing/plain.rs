@@ -1,14 +1,17 @@
-//! The recipes as a client of etcd executes them: reads, lease calls, and transactions that put a key if it is absent.
+//! The recipes as a client of etcd executes them: reads, lease calls, and transactions that put a
+//! key if it is absent.
 //!
-//! Over a network these steps would race; one after another they are an oracle. They use neither the crate's queue nor
-//! its commands, only keys: the holder is found by a scan of all keys below the prefix.
+//! Over a network these steps would race; one after another they are an oracle. They use neither
+//! the crate's queue nor its commands, only keys: the holder is found by a scan of all keys below
+//! the prefix.
 
 use bytes::Bytes;
 use model::{KeyRange, KeyValue};
 
 use crate::testing::MemoryLedger;
 use crate::{
-    Campaign, ClaimOutcome, ClaimStatus, Claimed, Ledger, Proclaim, ProclaimOutcome, Release, ReleaseOutcome, Session,
+    Campaign, ClaimOutcome, ClaimStatus, Claimed, Ledger, Proclaim, ProclaimOutcome, Release,
+    ReleaseOutcome, Session,
 };
 
 /// Does the same as [`Release`]: deletes the key if its create revision is the token.
@@ -24,48 +27,83 @@ pub fn release(store: &mut MemoryLedger, release: &Release) -> ReleaseOutcome {
     ReleaseOutcome::Released { token: current }
 }
 
-/// Does the same as [`Campaign`] without a record, like etcd's client-side election: puts the candidate's key if it is
-/// absent, and `If create_revision(key) == rev Then put` if the key has another value.
+/// Does the same as [`Campaign`] without a record, like etcd's client-side election: puts the
+/// candidate's key if it is absent, and `If create_revision(key) == rev Then put` if the key has
+/// another value.
 pub fn campaign(store: &mut MemoryLedger, campaign: &Campaign) -> ClaimOutcome {
-    let (lease, below) = (campaign.session.lease(), KeyRange::prefix(campaign.prefix.clone()));
-    let key = Bytes::from([&campaign.prefix[..], format!("{:x}", lease.get()).as_bytes()].concat());
+    let lease = campaign.session.lease();
+    let below = KeyRange::prefix(campaign.prefix.clone());
+    let key = Bytes::from(
+        [
+            &campaign.prefix[..],
+            format!("{:x}", lease.get()).as_bytes(),
+        ]
+        .concat(),
+    );
     let present = read(store, &key);
     let is_new = present.is_none();
     if present.is_none_or(|candidacy| candidacy.value != campaign.value) {
         match &campaign.session {
-            Session::New(open) if is_new && !store.grant(open.lease, open.ttl) => return ClaimOutcome::SessionConflict,
+            Session::New(open) if is_new && !store.grant(open.lease, open.ttl) => {
+                return ClaimOutcome::SessionConflict;
+            }
             Session::New(_) if is_new => {}
             _ if store.lease_ttl(lease).is_none() => return ClaimOutcome::SessionExpired,
             _ => {}
         }
         store.put_all([(key.clone(), campaign.value.clone(), lease)]);
     }
-    let KeyValue { create_revision: token, value, .. } = read(store, &key).expect("it was put just now");
-    // A candidate leads when no key below the prefix is older: etcd's clients wait for every key with a lower create
-    // revision.
-    let ahead = store.range(&below).filter(|kv| kv.create_revision < token).count();
+    let KeyValue {
+        create_revision: token,
+        value,
+        ..
+    } = read(store, &key).expect("it was put just now");
+    // A candidate leads when no key below the prefix is older: etcd's clients wait for every key
+    // with a lower create revision.
+    let ahead = store
+        .range(&below)
+        .filter(|kv| kv.create_revision < token)
+        .count();
     let (status, holder) = match ahead {
         0 => (ClaimStatus::Granted, None),
         _ => (ClaimStatus::Queued { ahead }, first(store, &below)),
     };
-    ClaimOutcome::Claimed { claim: Claimed { key, token, lease, value, status, holder }, is_new }
+    ClaimOutcome::Claimed {
+        claim: Claimed {
+            key,
+            token,
+            lease,
+            value,
+            status,
+            holder,
+        },
+        is_new,
+    }
 }
 
-/// Does the same as [`Proclaim`] without a record: puts the leader's key if its create revision is the term.
+/// Does the same as [`Proclaim`] without a record: puts the leader's key if its create revision is
+/// the term.
 pub fn proclaim(store: &mut MemoryLedger, proclaim: &Proclaim) -> ProclaimOutcome {
     let leader = first(store, &KeyRange::prefix(proclaim.prefix.clone()));
-    let Some(KeyValue { key, lease, .. }) = leader.clone().filter(|leader| leader.create_revision == proclaim.term)
+    let Some(KeyValue { key, lease, .. }) = leader
+        .clone()
+        .filter(|leader| leader.create_revision == proclaim.term)
     else {
         return ProclaimOutcome::NotLeader { leader };
     };
     store.put_all([(key.clone(), proclaim.value.clone(), lease)]);
-    ProclaimOutcome::Proclaimed { leader: read(store, &key).expect("it was put just now") }
+    ProclaimOutcome::Proclaimed {
+        leader: read(store, &key).expect("it was put just now"),
+    }
 }
 
 /// The oldest key below a prefix: etcd's range sorted by create revision, with limit 1.
 #[must_use]
 pub fn first(store: &MemoryLedger, below: &KeyRange) -> Option<KeyValue> {
-    store.range(below).min_by_key(|kv| kv.create_revision).cloned()
+    store
+        .range(below)
+        .min_by_key(|kv| kv.create_revision)
+        .cloned()
 }
 
 fn read(store: &MemoryLedger, key: &Bytes) -> Option<KeyValue> {

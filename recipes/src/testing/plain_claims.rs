@@ -1,15 +1,15 @@
 //! Claims of every kind as a client of etcd makes them: reads of whole lines, and transactions.
 //!
-//! Over a network these steps would race; one after another they are an oracle. Holders are found by a scan of all keys
-//! of a line, without the crate's queue, place rules or commands.
+//! Over a network these steps would race; one after another they are an oracle. Holders are found
+//! by a scan of all keys of a line, without the crate's queue, place rules or commands.
 
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, LeaseId, Revision};
 
 use crate::testing::MemoryLedger;
 use crate::{
-    Claim, ClaimOutcome, ClaimRecord, ClaimStatus, Claimed, Enqueue, GiveUp, GiveUpExtent, GiveUpOutcome, Ledger,
-    Place, SemaphoreLimit, Session,
+    Claim, ClaimOutcome, ClaimRecord, ClaimStatus, Claimed, Enqueue, GiveUp, GiveUpExtent,
+    GiveUpOutcome, Ledger, Place, SemaphoreLimit, Session,
 };
 
 /// Does the same as [`Claim`], for claims with one hold and without a description.
@@ -19,13 +19,20 @@ pub fn claim(store: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
     let record_key = claim.record.clone().unwrap_or_else(|| keys[0].clone());
     if let Some(record) = read(store, &record_key) {
         let known = ClaimRecord::read(&record.value);
-        let listed = known.keys.iter().map(|key| Bytes::from(key.clone())).eq(keys.iter().cloned());
+        let listed = known
+            .keys
+            .iter()
+            .map(|key| Bytes::from(key.clone()))
+            .eq(keys.iter().cloned());
         if (claim.record.is_some() && !listed)
             || permits_of(claim).is_some_and(|permits| known.permits != Some(permits))
         {
             return ClaimOutcome::OtherClaim;
         }
-        if keys.iter().any(|key| read(store, key).is_none_or(|kv| kv.lease != record.lease)) {
+        if keys
+            .iter()
+            .any(|key| read(store, key).is_none_or(|kv| kv.lease != record.lease))
+        {
             return ClaimOutcome::Broken;
         }
         if record.version == 1 {
@@ -34,7 +41,9 @@ pub fn claim(store: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
         return state(store, claim, &record_key, false);
     }
     match &claim.session {
-        Session::Existing(lease) if store.lease_ttl(*lease).is_none() => return ClaimOutcome::SessionExpired,
+        Session::Existing(lease) if store.lease_ttl(*lease).is_none() => {
+            return ClaimOutcome::SessionExpired;
+        }
         Session::New(_) => unreachable!("these histories open no sessions with claims"),
         Session::Existing(_) => {}
     }
@@ -53,14 +62,27 @@ pub fn claim(store: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
     let before = store.clone();
     write(store, claim, &keys, &record_key);
     let made = state(store, claim, &record_key, true);
-    let ClaimOutcome::Claimed { claim: Claimed { status: ClaimStatus::Queued { .. }, holder, .. }, .. } = &made else {
+    let ClaimOutcome::Claimed {
+        claim:
+            Claimed {
+                status: ClaimStatus::Queued { .. },
+                holder,
+                ..
+            },
+        ..
+    } = &made
+    else {
         return made;
     };
     let refusal = match claim.enqueue {
-        Enqueue::TryOnly => Some(ClaimOutcome::Busy { holder: holder.clone() }),
-        Enqueue::Enqueue { waiting_max: Some(max) } if longest(&before, claim) >= max as usize => {
-            Some(ClaimOutcome::QueueFull { holder: holder.clone() })
-        }
+        Enqueue::TryOnly => Some(ClaimOutcome::Busy {
+            holder: holder.clone(),
+        }),
+        Enqueue::Enqueue {
+            waiting_max: Some(max),
+        } if longest(&before, claim) >= max as usize => Some(ClaimOutcome::QueueFull {
+            holder: holder.clone(),
+        }),
         Enqueue::Enqueue { .. } => None,
     };
     if let Some(refusal) = refusal {
@@ -72,9 +94,15 @@ pub fn claim(store: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
 
 /// Does the same as [`GiveUp`], except for single holds.
 pub fn give_up(store: &mut MemoryLedger, give_up: &GiveUp) -> GiveUpOutcome {
-    let Some(kv) = read(store, &give_up.record) else { return GiveUpOutcome::NotHeld };
+    let Some(kv) = read(store, &give_up.record) else {
+        return GiveUpOutcome::NotHeld;
+    };
     let record = ClaimRecord::of(&kv);
-    let first = record.keys.first().and_then(|key| read(store, key.as_bytes())).filter(|first| first.lease == kv.lease);
+    let first = record
+        .keys
+        .first()
+        .and_then(|key| read(store, key.as_bytes()))
+        .filter(|first| first.lease == kv.lease);
     let token = first.map_or(kv.create_revision, |first| first.create_revision);
     if give_up.extent == GiveUpExtent::IfUnseen && kv.version > 1 {
         return GiveUpOutcome::Stays { holds: 1 };
@@ -84,12 +112,25 @@ pub fn give_up(store: &mut MemoryLedger, give_up: &GiveUp) -> GiveUpOutcome {
         if keys.iter().any(|key| read(store, key).is_none()) {
             return GiveUpOutcome::Stale { current: token };
         }
-        if places.iter().zip(&keys).all(|(place, key)| holders(store, place).iter().any(|kv| kv.key == *key)) {
+        if places
+            .iter()
+            .zip(&keys)
+            .all(|(place, key)| holders(store, place).iter().any(|kv| kv.key == *key))
+        {
             return GiveUpOutcome::Stays { holds: 1 };
         }
     }
-    let own = |key: &String| read(store, key.as_bytes()).filter(|other| other.lease == kv.lease).map(|other| other.key);
-    let mut keys: Vec<Bytes> = record.keys.iter().chain(&record.shared).filter_map(own).collect();
+    let own = |key: &String| {
+        read(store, key.as_bytes())
+            .filter(|other| other.lease == kv.lease)
+            .map(|other| other.key)
+    };
+    let mut keys: Vec<Bytes> = record
+        .keys
+        .iter()
+        .chain(&record.shared)
+        .filter_map(own)
+        .collect();
     keys.push(kv.key);
     store.delete_all(&keys);
     GiveUpOutcome::Gone { token }
@@ -102,19 +143,29 @@ pub fn holders(store: &MemoryLedger, place: &Place) -> Vec<KeyValue> {
     let count = match place {
         Place::Mutex { .. } => line.len().min(1),
         Place::Writer { prefix } | Place::Reader { prefix } => {
-            let part = |kv: &KeyValue, part: &str| kv.key[prefix.len()..].starts_with(part.as_bytes());
-            let sharer = read_all(store, prefix).into_iter().find(|kv| part(kv, "shared/"));
+            let part =
+                |kv: &KeyValue, part: &str| kv.key[prefix.len()..].starts_with(part.as_bytes());
+            let sharer = read_all(store, prefix)
+                .into_iter()
+                .find(|kv| part(kv, "shared/"));
             let shares = |kv: &KeyValue| {
                 sharer.as_ref().is_some_and(|sharer| {
                     sharer.key.rsplit(|b| *b == b'/').next() == kv.key.rsplit(|b| *b == b'/').next()
                 })
             };
             let first_writer = line.iter().position(|kv| part(kv, "write/"));
-            let bars = |(at, kv): &(usize, &KeyValue)| part(kv, "write/") && !(Some(*at) == first_writer && shares(kv));
-            line.iter().enumerate().find(bars).map_or(line.len(), |(at, _)| at.max(1))
+            let bars = |(at, kv): &(usize, &KeyValue)| {
+                part(kv, "write/") && !(Some(*at) == first_writer && shares(kv))
+            };
+            line.iter()
+                .enumerate()
+                .find(bars)
+                .map_or(line.len(), |(at, _)| at.max(1))
         }
         Place::Permits { limit, .. } => {
-            let limit = read(store, limit).map(|kv| SemaphoreLimit::read(&kv.value)).unwrap_or_default();
+            let limit = read(store, limit)
+                .map(|kv| SemaphoreLimit::read(&kv.value))
+                .unwrap_or_default();
             let mut left = u64::from(limit.limit);
             let fits = |kv: &&KeyValue| {
                 let permits = u64::from(ClaimRecord::read(&kv.value).permits.unwrap_or(1));
@@ -123,7 +174,11 @@ pub fn holders(store: &MemoryLedger, place: &Place) -> Vec<KeyValue> {
                 fits
             };
             let within = line.iter().take_while(fits).count();
-            within.max(line.iter().filter(|kv| kv.create_revision <= limit.settled()).count())
+            within.max(
+                line.iter()
+                    .filter(|kv| kv.create_revision <= limit.settled())
+                    .count(),
+            )
         }
     };
     line.truncate(count);
@@ -136,7 +191,10 @@ fn read(store: &MemoryLedger, key: &[u8]) -> Option<KeyValue> {
 }
 
 fn read_all(store: &MemoryLedger, prefix: &Bytes) -> Vec<KeyValue> {
-    store.range(&KeyRange::prefix(prefix.clone())).cloned().collect()
+    store
+        .range(&KeyRange::prefix(prefix.clone()))
+        .cloned()
+        .collect()
 }
 
 /// The places of a line, oldest first.
@@ -151,7 +209,10 @@ fn line(store: &MemoryLedger, place: &Place) -> Vec<KeyValue> {
 }
 
 fn longest(store: &MemoryLedger, claim: &Claim) -> usize {
-    let waiting = claim.places.iter().map(|place| line(store, place).len() - holders(store, place).len());
+    let waiting = claim
+        .places
+        .iter()
+        .map(|place| line(store, place).len() - holders(store, place).len());
     waiting.max().unwrap_or(0)
 }
 
@@ -164,11 +225,24 @@ fn permits_of(claim: &Claim) -> Option<u32> {
 
 fn write(store: &mut MemoryLedger, claim: &Claim, keys: &[Bytes], record_key: &Bytes) {
     let lease: LeaseId = claim.session.lease();
-    let shown = ClaimRecord { permits: permits_of(claim), ..ClaimRecord::default() };
-    let mut puts: Vec<_> = keys.iter().map(|key| (key.clone(), shown.write(), lease)).collect();
+    let shown = ClaimRecord {
+        permits: permits_of(claim),
+        ..ClaimRecord::default()
+    };
+    let mut puts: Vec<_> = keys
+        .iter()
+        .map(|key| (key.clone(), shown.write(), lease))
+        .collect();
     if claim.record.is_some() {
-        let keys = keys.iter().map(|key| String::from_utf8_lossy(key).into_owned()).collect();
-        puts.push((record_key.clone(), ClaimRecord { keys, ..shown }.write(), lease));
+        let keys = keys
+            .iter()
+            .map(|key| String::from_utf8_lossy(key).into_owned())
+            .collect();
+        puts.push((
+            record_key.clone(),
+            ClaimRecord { keys, ..shown }.write(),
+            lease,
+        ));
     }
     store.put_all(puts);
 }
@@ -187,9 +261,15 @@ fn state(store: &MemoryLedger, claim: &Claim, record_key: &Bytes, is_new: bool) 
             continue;
         }
         let line = line(store, place);
-        let ahead = line.iter().filter(|kv| kv.create_revision < own.create_revision).count();
+        let ahead = line
+            .iter()
+            .filter(|kv| kv.create_revision < own.create_revision)
+            .count();
         if worst.0.is_none_or(|known| ahead > known) {
-            worst = (Some(ahead), read_all_sorted(store, place).into_iter().next());
+            worst = (
+                Some(ahead),
+                read_all_sorted(store, place).into_iter().next(),
+            );
         }
     }
     let (status, holder) = match worst {
@@ -198,7 +278,17 @@ fn state(store: &MemoryLedger, claim: &Claim, record_key: &Bytes, is_new: bool) 
     };
     let value = read(store, record_key).expect("the record is there").value;
     let key = claim.places[0].key(lease);
-    ClaimOutcome::Claimed { claim: Claimed { key, token, lease, value, status, holder }, is_new }
+    ClaimOutcome::Claimed {
+        claim: Claimed {
+            key,
+            token,
+            lease,
+            value,
+            status,
+            holder,
+        },
+        is_new,
+    }
 }
 
 fn read_all_sorted(store: &MemoryLedger, place: &Place) -> Vec<KeyValue> {

@@ -1,4 +1,5 @@
-//! Client for Quorate. With [`Quorate`], a lock, an election, a configuration, a queue or a schedule takes one line of code.
+//! Client for Quorate. With [`Quorate`], a lock, an election, a configuration, a queue or a
+//! schedule takes one line of code.
 //!
 //! ```no_run
 //! # use quorate_client::{BoxError, Message};
@@ -44,21 +45,26 @@ mod session;
 pub use calls::{Held, Leader, Message, Release, Worker};
 pub use etcd_client::{BoxError, Credentials, Error, Problem, Tls, Token, http};
 
-/// Maximum time that a caller waits for the answer to a release. After that, the request continues in the background.
+/// Maximum time that a caller waits for the answer to a release. After that, the request continues
+/// in the background.
 const RELEASE_WAIT: Duration = Duration::from_secs(1);
 
-/// Client for locks, elections, configurations, queues and schedules. It is cheap to clone, and clones share one session.
+/// Client for locks, elections, configurations, queues and schedules. It is cheap to clone, and
+/// clones share one session.
 ///
-/// Its tasks run in the tokio runtime in which it was made. If code blocks all threads of that runtime, the locks are lost.
+/// Its tasks run in the tokio runtime in which it was made. If code blocks all threads of that
+/// runtime, the locks are lost.
 #[derive(Clone, Debug)]
 pub struct Quorate(Arc<Hub>);
 
 /// Options of a [`Quorate`].
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// URLs of members. Default: the variable `QUORATE`, separated by commas, else `http://127.0.0.1:2379`.
+    /// URLs of members. Default: the variable `QUORATE`, separated by commas, else
+    /// `http://127.0.0.1:2379`.
     pub endpoints: Vec<String>,
-    /// Namespace of all names. Default: the variable `QUORATE_NAMESPACE`, else the namespace of the access token, else `default`.
+    /// Namespace of all names. Default: the variable `QUORATE_NAMESPACE`, else the namespace of the
+    /// access token, else `default`.
     pub namespace: Option<String>,
     /// Source of access tokens. Default: the variable `QUORATE_TOKEN`.
     pub token: Option<Token>,
@@ -66,19 +72,22 @@ pub struct Options {
     pub user: Option<Credentials>,
     /// Settings of TLS: the trusted CA certificates, and the certificate of this client.
     pub tls: Option<Tls>,
-    /// Name that other clients see when this one holds a lock. Rollouts of configurations identify the client by it, so it should stay the same after
-    /// a restart. Default: the host name.
+    /// Name that other clients see when this one holds a lock. Rollouts of configurations identify
+    /// the client by it, so it should stay the same after a restart. Default: the host name.
     pub name: String,
-    /// Labels of this client, such as its region. A configuration can have different values for clients with a certain label.
+    /// Labels of this client, such as its region. A configuration can have different values for
+    /// clients with a certain label.
     pub labels: BTreeMap<String, String>,
     /// Time after which locks are released if the client's machine or network fails. Default: 10 s.
     pub ttl: Duration,
-    /// Time after which locks are released if the client's process dies. Default: 5 s. With 0, another client can hold them as soon as the connection
-    /// breaks. That is up to a second before this client notices the loss, so check the token where it matters.
+    /// Time after which locks are released if the client's process dies. Default: 5 s. With 0,
+    /// another client can hold them as soon as the connection breaks. That is up to a second before
+    /// this client notices the loss, so check the token where it matters.
     pub disconnect_grace: Duration,
     /// Time after which a request fails if no member answers. Default: 30 s.
     pub timeout: Duration,
-    /// Folder for the last release of each configuration. With it, a service can start while no member answers. Default: none.
+    /// Folder for the last release of each configuration. With it, a service can start while no
+    /// member answers. Default: none.
     pub cache: Option<PathBuf>,
 }
 
@@ -90,8 +99,9 @@ struct Hub {
     base: String,
     options: Options,
     runtime: Handle,
-    /// Number of the last caller that wanted a lock or an election. Locked until the caller is in the session's list: otherwise one with a lower
-    /// number could follow, and both would hold the lock.
+    /// Number of the last caller that wanted a lock or an election. Locked until the caller is in
+    /// the session's list: otherwise one with a lower number could follow, and both would hold the
+    /// lock.
     callers: Mutex<u64>,
     /// The open session, if there is one. Locked only for a copy. No other lock is taken meanwhile.
     session: Mutex<Arc<OnceCell<Arc<Session>>>>,
@@ -126,24 +136,43 @@ impl Quorate {
             is_sticky: true,
             ..Config::at(options.endpoints.iter().cloned())
         })?;
-        let base = options.namespace.as_deref().map_or("/v1".to_owned(), |name| format!("/v1/ns/{}", escaped(name)));
-        let (callers, session, sessions) = (Mutex::default(), Mutex::default(), Arc::new(Semaphore::new(1)));
-        Ok(Self(Arc::new(Hub { client, base, options, runtime, callers, session, sessions })))
+        let base = options
+            .namespace
+            .as_deref()
+            .map_or("/v1".to_owned(), |name| format!("/v1/ns/{}", escaped(name)));
+        let callers = Mutex::default();
+        let session = Mutex::default();
+        let sessions = Arc::new(Semaphore::new(1));
+        Ok(Self(Arc::new(Hub {
+            client,
+            base,
+            options,
+            runtime,
+            callers,
+            session,
+            sessions,
+        })))
     }
 
-    /// Sends any request, such as `q.request(Request::post("/v1/counters/hits/increments"), json!({"by": 1}))`. A body that is a string is sent as
-    /// plain text. The request is repeated until a member answers, and takes effect once. A conditional `PUT` can get the status 412 although its own
-    /// first attempt has succeeded: read the value then, and compare it.
+    /// Sends any request, such as `q.request(Request::post("/v1/counters/hits/increments"),
+    /// json!({"by": 1}))`. A body that is a string is sent as plain text. The request is repeated
+    /// until a member answers, and takes effect once. A conditional `PUT` can get the status 412
+    /// although its own first attempt has succeeded: read the value then, and compare it.
     ///
     /// # Errors
     ///
     /// [`Error::Problem`]: a member refuses the request. [`Error::Answer`]: a member refuses the token. [`Error::TimedOut`]: no member answers.
-    pub async fn request(&self, request: Builder, body: impl Into<Value>) -> Result<Response<Value>, Error> {
+    pub async fn request(
+        &self,
+        request: Builder,
+        body: impl Into<Value>,
+    ) -> Result<Response<Value>, Error> {
         // In a box, because the futures of all other calls contain this one.
         Box::pin(self.0.client.request(request, body.into())).await
     }
 
-    /// Ends the session. This releases all that the client and its clones hold, so that other clients need not wait for the disconnect grace.
+    /// Ends the session. This releases all that the client and its clones hold, so that other
+    /// clients need not wait for the disconnect grace.
     pub async fn close(&self) {
         self.0.sessions.close();
         let session = self.0.session.lock().get().cloned();
@@ -159,12 +188,21 @@ impl Quorate {
         format!("{}/{kind}/{}", self.0.base, escaped(name))
     }
 
-    /// Returns the session. One caller opens it, and the others share it. It stays open as long as a caller keeps the reference.
+    /// Returns the session. One caller opens it, and the others share it. It stays open as long as
+    /// a caller keeps the reference.
     async fn join(&self) -> Result<Arc<Session>, Error> {
-        let (waited, session) = (self.0.options.timeout, self.0.session.lock().clone());
-        let late = |_elapsed| Error::TimedOut { waited, reason: None, is_sent: false };
+        let waited = self.0.options.timeout;
+        let session = self.0.session.lock().clone();
+        let late = |_elapsed| Error::TimedOut {
+            waited,
+            reason: None,
+            is_sent: false,
+        };
         // The time includes the attempts of earlier callers.
-        let opened = timeout(waited.saturating_add(RELEASE_WAIT), session.get_or_try_init(|| Session::open(self)));
+        let opened = timeout(
+            waited.saturating_add(RELEASE_WAIT),
+            session.get_or_try_init(|| Session::open(self)),
+        );
         opened.await.map_err(late)?.cloned()
     }
 }
@@ -174,7 +212,10 @@ impl Default for Options {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let endpoints = variable("QUORATE").unwrap_or_else(|| "http://127.0.0.1:2379".to_owned());
         Self {
-            endpoints: endpoints.split(',').map(|endpoint| endpoint.trim().to_owned()).collect(),
+            endpoints: endpoints
+                .split(',')
+                .map(|endpoint| endpoint.trim().to_owned())
+                .collect(),
             namespace: variable("QUORATE_NAMESPACE"),
             token: variable("QUORATE_TOKEN").map(Token::from),
             user: None,

@@ -1,13 +1,14 @@
-//! Access rules for HTTP: the accepted names of the server, and the sites whose pages may send requests (CORS).
+//! Access rules for HTTP: the accepted names of the server, and the sites whose pages may send
+//! requests (CORS).
 //!
-//! The server refuses requests from pages of other sites, unless they are listed. A browser sends such requests with
-//! the user's privileges, such as access to a trusted network or a client certificate. Links to the server's own pages
-//! work from everywhere.
+//! The server refuses requests from pages of other sites, unless they are listed. A browser sends
+//! such requests with the user's privileges, such as access to a trusted network or a client
+//! certificate. Links to the server's own pages work from everywhere.
 //!
-//! The check of names stops DNS rebinding: a page whose own name resolves to this server. TLS needs no such check,
-//! because the certificate prevents it. While authentication is off, nothing else stops such a page. So browsers may
-//! then only use names that are known to be this server's, even if `--host-whitelist` lists none. The check does not
-//! apply to gRPC, which browsers cannot send.
+//! The check of names stops DNS rebinding: a page whose own name resolves to this server. TLS needs
+//! no such check, because the certificate prevents it. While authentication is off, nothing else
+//! stops such a page. So browsers may then only use names that are known to be this server's, even
+//! if `--host-whitelist` lists none. The check does not apply to gRPC, which browsers cannot send.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -56,9 +57,16 @@ impl Names {
     /// The names in `list`. An empty list or `*` accepts all names.
     #[must_use]
     pub fn of(list: &[String]) -> Self {
-        let names: BTreeSet<_> =
-            list.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect();
-        if names.is_empty() || names.contains("*") { Self::Any } else { Self::Only(names) }
+        let names: BTreeSet<_> = list
+            .iter()
+            .map(|name| name.trim().to_owned())
+            .filter(|name| !name.is_empty())
+            .collect();
+        if names.is_empty() || names.contains("*") {
+            Self::Any
+        } else {
+            Self::Only(names)
+        }
     }
 
     fn accept(&self, name: &str) -> bool {
@@ -69,12 +77,14 @@ impl Names {
     }
 }
 
-/// Marks a request to the REST API that its page may not send, with the reason. The API renders the refusal.
+/// Marks a request to the REST API that its page may not send, with the reason. The API renders the
+/// refusal.
 #[derive(Clone, Copy, Debug)]
 pub struct RefusedPage(pub &'static str);
 
 /// The reason for a request from another site.
-const OTHER_SITE: &str = "a page of another site has sent this request; --cors lists the sites that may";
+const OTHER_SITE: &str =
+    "a page of another site has sent this request; --cors lists the sites that may";
 
 /// The reason for a request under a name that anyone could control.
 const UNKNOWN_NAME: &str = "authentication is off, and this member does not know the name in the Host header as its own; --host-whitelist \
@@ -93,7 +103,11 @@ pub(crate) struct Access {
 }
 
 /// Applies the rules to all routes of a member.
-pub(crate) async fn check(State(rules): State<Arc<(Access, Handle)>>, mut request: Request, next: Next) -> Response {
+pub(crate) async fn check(
+    State(rules): State<Arc<(Access, Handle)>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let (access, handle) = &*rules;
     let is_secured = request.extensions().get::<Secured>().is_some();
     if !is_secured && !access.hosts.accept(host(&request)) {
@@ -110,7 +124,11 @@ pub(crate) async fn check(State(rules): State<Arc<(Access, Handle)>>, mut reques
         return next.run(request).await;
     };
     let is_preflight = request.method() == Method::OPTIONS;
-    let mut response = if is_preflight { StatusCode::OK.into_response() } else { next.run(request).await };
+    let mut response = if is_preflight {
+        StatusCode::OK.into_response()
+    } else {
+        next.run(request).await
+    };
     let headers = response.headers_mut();
     if is_preflight {
         headers.insert(ACCESS_CONTROL_MAX_AGE, MAX_AGE);
@@ -128,18 +146,28 @@ impl Access {
     /// The rules of a member that advertises `client_urls`.
     pub(crate) fn new(hosts: Names, origins: Names, client_urls: &[String]) -> Self {
         let name = |url: &String| Some(url.parse::<Uri>().ok()?.host()?.to_ascii_lowercase());
-        Self { hosts, origins, own_names: client_urls.iter().filter_map(name).collect() }
+        Self {
+            hosts,
+            origins,
+            own_names: client_urls.iter().filter_map(name).collect(),
+        }
     }
 
     /// The origin of the request, if it is listed. `*`, which is etcd's default, lists none.
     fn origin_for(&self, request: &Request) -> Option<HeaderValue> {
-        let Names::Only(listed) = &self.origins else { return None };
+        let Names::Only(listed) = &self.origins else {
+            return None;
+        };
         let origin = request.headers().get(ORIGIN)?;
-        origin.to_str().is_ok_and(|name| listed.contains(name)).then(|| origin.clone())
+        origin
+            .to_str()
+            .is_ok_and(|name| listed.contains(name))
+            .then(|| origin.clone())
     }
 
-    /// The reason why a page may not send this request. There is one only for APIs and for requests that can change
-    /// something. `is_open`: every client that reaches the member may do everything.
+    /// The reason why a page may not send this request. There is one only for APIs and for requests
+    /// that can change something. `is_open`: every client that reaches the member may do
+    /// everything.
     fn refusal(&self, request: &Request, is_open: bool) -> Option<&'static str> {
         let path = request.uri().path();
         let only_shows = matches!(*request.method(), Method::GET | Method::HEAD);
@@ -149,16 +177,24 @@ impl Access {
         if is_from_other_site(request) {
             return Some(OTHER_SITE);
         }
-        let is_rebound = is_open && is_of_browser(request.headers()) && !self.is_known_as(host(request));
+        let is_rebound =
+            is_open && is_of_browser(request.headers()) && !self.is_known_as(host(request));
         is_rebound.then_some(UNKNOWN_NAME)
     }
 
-    /// Whether `host` can only mean this server: it is an address, or a name that no stranger controls.
+    /// Whether `host` can only mean this server: it is an address, or a name that no stranger
+    /// controls.
     fn is_known_as(&self, host: &str) -> bool {
-        let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        let address = host
+            .strip_prefix('[')
+            .and_then(|host| host.strip_suffix(']'))
+            .unwrap_or(host);
         let is_listed = matches!(&self.hosts, Names::Only(names) if names.contains(host));
         let name = host.to_ascii_lowercase();
-        address.parse::<IpAddr>().is_ok() || is_listed || name == "localhost" || self.own_names.contains(&name)
+        address.parse::<IpAddr>().is_ok()
+            || is_listed
+            || name == "localhost"
+            || self.own_names.contains(&name)
     }
 }
 
@@ -168,29 +204,46 @@ fn is_from_other_site(request: &Request) -> bool {
     match headers.get(SEC_FETCH_SITE) {
         Some(site) => site != "same-origin" && site != "none",
         None => headers.get(ORIGIN).is_some_and(|origin| {
-            let site = origin.to_str().ok().and_then(|origin| Some(origin.split_once("://")?.1));
+            let site = origin
+                .to_str()
+                .ok()
+                .and_then(|origin| Some(origin.split_once("://")?.1));
             site != Some(authority(request))
         }),
     }
 }
 
-/// Whether a browser has sent a request. For a GET within the same site without TLS, it sends neither of the first two
-/// headers.
+/// Whether a browser has sent a request. For a GET within the same site without TLS, it sends
+/// neither of the first two headers.
 fn is_of_browser(headers: &HeaderMap) -> bool {
-    let agent = headers.get(USER_AGENT).map_or(&[][..], HeaderValue::as_bytes);
-    headers.contains_key(ORIGIN) || headers.contains_key(SEC_FETCH_SITE) || agent.starts_with(b"Mozilla/")
+    let agent = headers
+        .get(USER_AGENT)
+        .map_or(&[][..], HeaderValue::as_bytes);
+    headers.contains_key(ORIGIN)
+        || headers.contains_key(SEC_FETCH_SITE)
+        || agent.starts_with(b"Mozilla/")
 }
 
 fn is_below(path: &str, folder: &str) -> bool {
-    path.strip_prefix(folder).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    path.strip_prefix(folder)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// The name and port by which the client addresses this server. They are in the URI of HTTP/2, and in a header of
-/// HTTP/1.
+/// The name and port by which the client addresses this server. They are in the URI of HTTP/2, and
+/// in a header of HTTP/1.
 #[must_use]
 pub fn authority(request: &Request) -> &str {
-    let in_header = || request.headers().get(HOST).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    request.uri().authority().map_or_else(in_header, http::uri::Authority::as_str)
+    let in_header = || {
+        request
+            .headers()
+            .get(HOST)
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default()
+    };
+    request
+        .uri()
+        .authority()
+        .map_or_else(in_header, http::uri::Authority::as_str)
 }
 
 /// The same without the port.
@@ -227,13 +280,19 @@ mod tests {
         Names::of(&[name.to_owned()])
     }
 
-    fn refusal(access: &Access, uri: &str, headers: &[(&str, &str)], is_open: bool) -> Option<&'static str> {
+    fn refusal(
+        access: &Access,
+        uri: &str,
+        headers: &[(&str, &str)],
+        is_open: bool,
+    ) -> Option<&'static str> {
         access.refusal(&request(uri, headers), is_open)
     }
 
     #[test]
     fn a_star_or_nothing_is_every_name() {
-        let list = |names: &[&str]| Names::of(&names.iter().map(ToString::to_string).collect::<Vec<_>>());
+        let list =
+            |names: &[&str]| Names::of(&names.iter().map(ToString::to_string).collect::<Vec<_>>());
         assert_eq!(list(&[]), Names::Any);
         assert_eq!(list(&["a", "*"]), Names::Any);
         assert_eq!(list(&["", " "]), Names::Any);
@@ -245,7 +304,10 @@ mod tests {
     fn the_host_is_found_in_either_version_of_http() {
         assert_eq!(host(&request("/a", &[("host", "name:2379")])), "name");
         assert_eq!(host(&request("/a", &[("host", "name")])), "name");
-        assert_eq!(host(&request("http://name:1/a", &[("host", "other")])), "name");
+        assert_eq!(
+            host(&request("http://name:1/a", &[("host", "other")])),
+            "name"
+        );
         assert_eq!(host(&request("/a", &[("host", "[::1]:1")])), "[::1]");
         assert_eq!(host(&request("/a", &[("host", "[::1]")])), "[::1]");
         assert_eq!(host(&request("/a", &[])), "");
@@ -258,15 +320,39 @@ mod tests {
             ("/v1/kv/a", &[][..], false),
             ("/v3/kv/range", &[("sec-fetch-site", "cross-site")], true),
             ("/v1/kv/a", &[("sec-fetch-site", "same-site")], true),
-            ("/v1/kv/a", &[("sec-fetch-site", "same-origin"), ("origin", "https://proxy"), ("host", "a:2379")], false),
+            (
+                "/v1/kv/a",
+                &[
+                    ("sec-fetch-site", "same-origin"),
+                    ("origin", "https://proxy"),
+                    ("host", "a:2379"),
+                ],
+                false,
+            ),
             ("/v1/kv/a", &[("sec-fetch-site", "none")], false),
-            ("/v1/kv/a", &[("origin", "http://a:2379"), ("host", "a:2379")], false),
-            ("/v1/kv/a", &[("origin", "http://a:80"), ("host", "a:2379")], true),
+            (
+                "/v1/kv/a",
+                &[("origin", "http://a:2379"), ("host", "a:2379")],
+                false,
+            ),
+            (
+                "/v1/kv/a",
+                &[("origin", "http://a:80"), ("host", "a:2379")],
+                true,
+            ),
             ("/v1/kv/a", &[("origin", "null"), ("host", "a:2379")], true),
             ("/console", &[("sec-fetch-site", "cross-site")], false),
-            ("/problems/not-found", &[("origin", "https://b"), ("host", "a")], false),
+            (
+                "/problems/not-found",
+                &[("origin", "https://b"), ("host", "a")],
+                false,
+            ),
         ] {
-            assert_eq!(refusal(&any, uri, headers, false).is_some(), is_refused, "{uri} {headers:?}");
+            assert_eq!(
+                refusal(&any, uri, headers, false).is_some(),
+                is_refused,
+                "{uri} {headers:?}"
+            );
         }
         let mut sent = request("/elsewhere", &[("sec-fetch-site", "cross-site")]);
         *sent.method_mut() = Method::POST;
@@ -276,34 +362,83 @@ mod tests {
     /// The browser considers a rebound page to be of the same site.
     #[test]
     fn a_browser_uses_known_names_while_everybody_may_do_everything() {
-        let access = Access::new(Names::Any, Names::Any, &["http://Member-1:2379".to_owned(), "unix:///q".to_owned()]);
-        let listed = Access { hosts: only("evil.example"), ..access.clone() };
+        let access = Access::new(
+            Names::Any,
+            Names::Any,
+            &["http://Member-1:2379".to_owned(), "unix:///q".to_owned()],
+        );
+        let listed = Access {
+            hosts: only("evil.example"),
+            ..access.clone()
+        };
         let same_site = ("sec-fetch-site", "same-origin");
-        for host in ["127.0.0.1:2379", "[::1]:2379", "localhost", "LOCALHOST:1", "member-1:2379", "Member-1"] {
-            assert_eq!(refusal(&access, "/v1/kv/a", &[same_site, ("host", host)], true), None, "{host}");
+        for host in [
+            "127.0.0.1:2379",
+            "[::1]:2379",
+            "localhost",
+            "LOCALHOST:1",
+            "member-1:2379",
+            "Member-1",
+        ] {
+            assert_eq!(
+                refusal(&access, "/v1/kv/a", &[same_site, ("host", host)], true),
+                None,
+                "{host}"
+            );
         }
         let evil = ("host", "evil.example:2379");
-        for sign in [same_site, ("origin", "http://evil.example:2379"), ("user-agent", "Mozilla/5.0 (X11)")] {
+        for sign in [
+            same_site,
+            ("origin", "http://evil.example:2379"),
+            ("user-agent", "Mozilla/5.0 (X11)"),
+        ] {
             for uri in ["/v1/kv/a", "/v3/kv/range"] {
-                assert_eq!(refusal(&access, uri, &[sign, evil], true), Some(UNKNOWN_NAME), "{uri} {sign:?}");
-                assert_eq!(refusal(&access, uri, &[sign, evil], false), None, "credentials protect it");
+                assert_eq!(
+                    refusal(&access, uri, &[sign, evil], true),
+                    Some(UNKNOWN_NAME),
+                    "{uri} {sign:?}"
+                );
+                assert_eq!(
+                    refusal(&access, uri, &[sign, evil], false),
+                    None,
+                    "credentials protect it"
+                );
                 assert_eq!(refusal(&listed, uri, &[sign, evil], true), None);
             }
-            assert_eq!(refusal(&access, "/console", &[sign, evil], true), None, "it shows nothing of the store");
+            assert_eq!(
+                refusal(&access, "/console", &[sign, evil], true),
+                None,
+                "it shows nothing of the store"
+            );
         }
-        for program in [&[evil][..], &[evil, ("user-agent", "node"), ("sec-fetch-mode", "cors")]] {
-            assert_eq!(refusal(&access, "/v1/kv/a", program, true), None, "{program:?}");
+        for program in [
+            &[evil][..],
+            &[evil, ("user-agent", "node"), ("sec-fetch-mode", "cors")],
+        ] {
+            assert_eq!(
+                refusal(&access, "/v1/kv/a", program, true),
+                None,
+                "{program:?}"
+            );
         }
     }
 
     #[test]
     fn only_listed_sites_may_read_answers() {
         let any = Access::default();
-        let listed = Access { origins: only("https://a"), ..Access::default() };
+        let listed = Access {
+            origins: only("https://a"),
+            ..Access::default()
+        };
         let from = |uri: &str, origin: &str| request(uri, &[("origin", origin)]);
         for uri in ["/v3/kv/range", "/v1/kv/a"] {
             assert_eq!(any.origin_for(&from(uri, "https://b")), None);
-            assert_eq!(listed.origin_for(&from(uri, "https://a")).expect("on the list"), "https://a");
+            assert_eq!(
+                listed
+                    .origin_for(&from(uri, "https://a"))
+                    .expect("on the list"),
+                "https://a"
+            );
             assert_eq!(listed.origin_for(&from(uri, "https://b")), None);
             assert_eq!(listed.origin_for(&request(uri, &[])), None);
         }

@@ -1,8 +1,9 @@
-//! gRPC calls, counted by method and outcome. The metrics have the names that etcd's dashboards and alerts read
-//! (`grpc_server_started_total`, `grpc_server_handled_total`, `grpc_server_handling_seconds`,
-//! `grpc_server_msg_{received,sent}_total`).
+//! gRPC calls, counted by method and outcome. The metrics have the names that etcd's dashboards and
+//! alerts read (`grpc_server_started_total`, `grpc_server_handled_total`,
+//! `grpc_server_handling_seconds`, `grpc_server_msg_{received,sent}_total`).
 //!
-//! Every series exists from the start, at zero. To count a call is an atomic addition: a request looks up no label.
+//! Every series exists from the start, at zero. To count a call is an atomic addition: a request
+//! looks up no label.
 
 use std::array;
 use std::fmt;
@@ -42,7 +43,8 @@ const CODES: [&str; 17] = [
     "Unauthenticated",
 ];
 
-/// Upper bounds of the durations of calls and requests in milliseconds: those of grpc-go's histogram.
+/// Upper bounds of the durations of calls and requests in milliseconds: those of grpc-go's
+/// histogram.
 pub(crate) const BOUNDS_MS: [u64; 11] = [5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000];
 
 /// The name of a code in grpc-go.
@@ -96,7 +98,9 @@ pub(crate) struct Calls(Arc<[Arc<MethodCalls>; Method::ALL.len()]>);
 
 impl Calls {
     pub(crate) fn new(traffic: &Arc<Traffic>) -> Self {
-        Self(Arc::new(Method::ALL.map(|method| Arc::new(MethodCalls::new(method, traffic)))))
+        Self(Arc::new(
+            Method::ALL.map(|method| Arc::new(MethodCalls::new(method, traffic))),
+        ))
     }
 
     /// Begins a call with one request and one response.
@@ -123,7 +127,11 @@ pub(crate) struct Call<M: Deref<Target = MethodCalls>> {
 impl<M: Deref<Target = MethodCalls>> Call<M> {
     fn begin(method: M) -> Self {
         add_one(&method.started);
-        Self { method, begun: Instant::now(), code: Code::Cancelled }
+        Self {
+            method,
+            begun: Instant::now(),
+            code: Code::Cancelled,
+        }
     }
 
     /// Counts a message from the client.
@@ -161,7 +169,9 @@ impl<M: Deref<Target = MethodCalls>> Drop for Call<M> {
         let took = self.begun.elapsed();
         add_one(&self.method.handled[self.code as usize]);
         self.method.took.observe(took);
-        self.method.traffic.count(self.method.is_work.then_some(took), is_failure(self.code));
+        self.method
+            .traffic
+            .count(self.method.is_work.then_some(took), is_failure(self.code));
     }
 }
 
@@ -173,30 +183,64 @@ impl Collector for Calls {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         type Pick = fn(&MethodCalls) -> &AtomicU64;
         let families: [(&str, &str, Pick); 3] = [
-            ("grpc_server_started", "Calls started.", |calls| &calls.started),
-            ("grpc_server_msg_received", "Messages received from clients.", |calls| &calls.received),
-            ("grpc_server_msg_sent", "Messages sent to clients.", |calls| &calls.sent),
+            ("grpc_server_started", "Calls started.", |calls| {
+                &calls.started
+            }),
+            (
+                "grpc_server_msg_received",
+                "Messages received from clients.",
+                |calls| &calls.received,
+            ),
+            (
+                "grpc_server_msg_sent",
+                "Messages sent to clients.",
+                |calls| &calls.sent,
+            ),
         ];
         for (name, help, counter) in families {
-            let rows = self.by_method().map(|(method, calls)| (method.labels(), read(counter(calls))));
-            family(&mut encoder, (name, help, MetricType::Counter), rows, growing)?;
+            let rows = self
+                .by_method()
+                .map(|(method, calls)| (method.labels(), read(counter(calls))));
+            family(
+                &mut encoder,
+                (name, help, MetricType::Counter),
+                rows,
+                growing,
+            )?;
         }
         let rows = self.by_method().flat_map(|(method, calls)| {
             let [kind, service, name] = method.labels();
             let codes = CODES.iter().zip(&calls.handled);
-            codes.map(move |(code, counter)| ([kind, service, name, ("grpc_code", *code)], read(counter)))
+            codes.map(move |(code, counter)| {
+                ([kind, service, name, ("grpc_code", *code)], read(counter))
+            })
         });
-        family(&mut encoder, ("grpc_server_handled", "Calls ended, by code.", MetricType::Counter), rows, growing)?;
-        let rows = self.by_method().map(|(method, calls)| (method.labels(), calls.took.counts()));
+        family(
+            &mut encoder,
+            (
+                "grpc_server_handled",
+                "Calls ended, by code.",
+                MetricType::Counter,
+            ),
+            rows,
+            growing,
+        )?;
+        let rows = self
+            .by_method()
+            .map(|(method, calls)| (method.labels(), calls.took.counts()));
         let help = "Duration of calls, for streams from beginning to end.";
         let described = ("grpc_server_handling_seconds", help, MetricType::Histogram);
-        family(&mut encoder, described, rows, |durations, metric| spread(&durations, metric))
+        family(&mut encoder, described, rows, |durations, metric| {
+            spread(&durations, metric)
+        })
     }
 }
 
 impl Calls {
     fn by_method(&self) -> impl Iterator<Item = (Method, &MethodCalls)> {
-        Method::ALL.into_iter().zip(self.0.iter().map(|calls| &**calls))
+        Method::ALL
+            .into_iter()
+            .zip(self.0.iter().map(|calls| &**calls))
     }
 }
 
@@ -224,7 +268,10 @@ mod tests {
     #[test]
     fn every_series_is_there_before_the_first_call() {
         let page = scrape(&Calls::new(&Arc::default()));
-        assert_eq!(page.matches("grpc_server_handled_total{").count(), Method::ALL.len() * CODES.len());
+        assert_eq!(
+            page.matches("grpc_server_handled_total{").count(),
+            Method::ALL.len() * CODES.len()
+        );
         assert!(page.contains(
             r#"grpc_server_started_total{grpc_type="unary",grpc_service="etcdserverpb.KV",grpc_method="Range"} 0"#
         ));
@@ -233,8 +280,14 @@ mod tests {
     #[test]
     fn outcomes_are_told_apart() {
         let calls = Calls::new(&Arc::default());
-        calls.unary(Method::Put).answer(Ok(())).expect("it was fine");
-        calls.unary(Method::Put).answer::<()>(Err(Status::not_found(""))).expect_err("it was not");
+        calls
+            .unary(Method::Put)
+            .answer(Ok(()))
+            .expect("it was fine");
+        calls
+            .unary(Method::Put)
+            .answer::<()>(Err(Status::not_found("")))
+            .expect_err("it was not");
         drop(calls.unary(Method::Put));
         let page = scrape(&calls);
         let labels = r#"grpc_type="unary",grpc_service="etcdserverpb.KV",grpc_method="Put""#;
@@ -248,7 +301,9 @@ mod tests {
         ] {
             assert!(page.contains(&line), "{line}");
         }
-        let last = |line: &&str| line.contains("_seconds_bucket{") && line.contains(labels) && line.contains("+Inf");
+        let last = |line: &&str| {
+            line.contains("_seconds_bucket{") && line.contains(labels) && line.contains("+Inf")
+        };
         let counts: Vec<&str> = page.lines().filter(last).collect();
         assert!(counts.len() == 1 && counts[0].ends_with(" 3"), "{counts:?}");
     }

@@ -1,5 +1,5 @@
-//! The signal that the server stops, and the expiry of access tokens. Streams and connections wait for them, because
-//! they would not end otherwise.
+//! The signal that the server stops, and the expiry of access tokens. Streams and connections wait
+//! for them, because they would not end otherwise.
 
 use tokio::sync::watch as latest;
 use tokio::time::{Instant, sleep_until};

@@ -1,5 +1,5 @@
-//! The gRPC code of each error. The texts are those of the errors themselves. Clients match on both, so they are
-//! etcd's.
+//! The gRPC code of each error. The texts are those of the errors themselves. Clients match on
+//! both, so they are etcd's.
 
 use model::Rejection;
 use node::{Error, MembersError, TransferError, Unavailable};
@@ -11,7 +11,8 @@ pub(crate) fn status(error: impl Into<Error>) -> Status {
     Status::new(code(&error), error.to_string())
 }
 
-/// The status for a client that sends too many requests, with the text and the code that etcd declares for it.
+/// The status for a client that sends too many requests, with the text and the code that etcd
+/// declares for it.
 pub(crate) fn too_many_requests() -> Status {
     Status::resource_exhausted(Unavailable::TooManyRequests.to_string())
 }
@@ -40,7 +41,9 @@ const fn code_of_members(error: MembersError) -> Code {
         | MembersError::LearnerNotReady => Code::FailedPrecondition,
         // As for too many requests: etcd declares another code, but sends Unknown.
         MembersError::NotEnoughStarted => Code::Unknown,
-        MembersError::Unhealthy | MembersError::NoLeader | MembersError::Unknown => Code::Unavailable,
+        MembersError::Unhealthy | MembersError::NoLeader | MembersError::Unknown => {
+            Code::Unavailable
+        }
     }
 }
 
@@ -99,9 +102,10 @@ const fn code_of_rejection(rejection: Rejection) -> Code {
 
 const fn code_of_unavailable(unavailable: Unavailable) -> Code {
     match unavailable {
-        Unavailable::NoLeader | Unavailable::LeaderChanged | Unavailable::Timeout | Unavailable::Stopped => {
-            Code::Unavailable
-        }
+        Unavailable::NoLeader
+        | Unavailable::LeaderChanged
+        | Unavailable::Timeout
+        | Unavailable::Stopped => Code::Unavailable,
         // etcd declares ResourceExhausted, but what it sends is Unknown, in every release.
         Unavailable::TooManyRequests => Code::Unknown,
     }
@@ -117,32 +121,116 @@ mod tests {
     #[test]
     fn every_error_has_etcds_code_and_text() {
         let table: [(Error, Code, &str); 22] = [
-            (Rejection::EmptyKey.into(), Code::InvalidArgument, "etcdserver: key is not provided"),
-            (Rejection::KeyNotFound.into(), Code::InvalidArgument, "etcdserver: key not found"),
-            (Rejection::ValueProvided.into(), Code::InvalidArgument, "etcdserver: value is provided"),
-            (Rejection::LeaseProvided.into(), Code::InvalidArgument, "etcdserver: lease is provided"),
-            (Rejection::TooManyOps.into(), Code::InvalidArgument, "etcdserver: too many operations in txn request"),
-            (Rejection::DuplicateKey.into(), Code::InvalidArgument, "etcdserver: duplicate key given in txn request"),
-            (Rejection::InvalidSortOption.into(), Code::InvalidArgument, "etcdserver: invalid sort option"),
-            (Rejection::RequestTooLarge.into(), Code::InvalidArgument, "etcdserver: request is too large"),
-            (Rejection::Compacted.into(), Code::OutOfRange, "etcdserver: mvcc: required revision has been compacted"),
+            (
+                Rejection::EmptyKey.into(),
+                Code::InvalidArgument,
+                "etcdserver: key is not provided",
+            ),
+            (
+                Rejection::KeyNotFound.into(),
+                Code::InvalidArgument,
+                "etcdserver: key not found",
+            ),
+            (
+                Rejection::ValueProvided.into(),
+                Code::InvalidArgument,
+                "etcdserver: value is provided",
+            ),
+            (
+                Rejection::LeaseProvided.into(),
+                Code::InvalidArgument,
+                "etcdserver: lease is provided",
+            ),
+            (
+                Rejection::TooManyOps.into(),
+                Code::InvalidArgument,
+                "etcdserver: too many operations in txn request",
+            ),
+            (
+                Rejection::DuplicateKey.into(),
+                Code::InvalidArgument,
+                "etcdserver: duplicate key given in txn request",
+            ),
+            (
+                Rejection::InvalidSortOption.into(),
+                Code::InvalidArgument,
+                "etcdserver: invalid sort option",
+            ),
+            (
+                Rejection::RequestTooLarge.into(),
+                Code::InvalidArgument,
+                "etcdserver: request is too large",
+            ),
+            (
+                Rejection::Compacted.into(),
+                Code::OutOfRange,
+                "etcdserver: mvcc: required revision has been compacted",
+            ),
             (
                 Rejection::FutureRevision.into(),
                 Code::OutOfRange,
                 "etcdserver: mvcc: required revision is a future revision",
             ),
-            (Rejection::NoSpace.into(), Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded"),
-            (Rejection::Corrupt.into(), Code::DataLoss, "etcdserver: corrupt cluster"),
-            (Rejection::LeaseNotFound.into(), Code::NotFound, "etcdserver: requested lease not found"),
-            (Rejection::LeaseExists.into(), Code::FailedPrecondition, "etcdserver: lease already exists"),
-            (Rejection::LeaseTtlTooLarge.into(), Code::OutOfRange, "etcdserver: too large lease TTL"),
-            (Invalid::EmptyPrefix.into(), Code::InvalidArgument, "the prefix is empty"),
-            (Unavailable::NoLeader.into(), Code::Unavailable, "etcdserver: no leader"),
-            (Unavailable::LeaderChanged.into(), Code::Unavailable, "etcdserver: leader changed"),
-            (Unavailable::Timeout.into(), Code::Unavailable, "etcdserver: request timed out"),
-            (Unavailable::TooManyRequests.into(), Code::Unknown, "etcdserver: too many requests"),
-            (Unavailable::Stopped.into(), Code::Unavailable, "etcdserver: server stopped"),
-            (Error::Fault, Code::Unavailable, "etcdserver: server stopped"),
+            (
+                Rejection::NoSpace.into(),
+                Code::ResourceExhausted,
+                "etcdserver: mvcc: database space exceeded",
+            ),
+            (
+                Rejection::Corrupt.into(),
+                Code::DataLoss,
+                "etcdserver: corrupt cluster",
+            ),
+            (
+                Rejection::LeaseNotFound.into(),
+                Code::NotFound,
+                "etcdserver: requested lease not found",
+            ),
+            (
+                Rejection::LeaseExists.into(),
+                Code::FailedPrecondition,
+                "etcdserver: lease already exists",
+            ),
+            (
+                Rejection::LeaseTtlTooLarge.into(),
+                Code::OutOfRange,
+                "etcdserver: too large lease TTL",
+            ),
+            (
+                Invalid::EmptyPrefix.into(),
+                Code::InvalidArgument,
+                "the prefix is empty",
+            ),
+            (
+                Unavailable::NoLeader.into(),
+                Code::Unavailable,
+                "etcdserver: no leader",
+            ),
+            (
+                Unavailable::LeaderChanged.into(),
+                Code::Unavailable,
+                "etcdserver: leader changed",
+            ),
+            (
+                Unavailable::Timeout.into(),
+                Code::Unavailable,
+                "etcdserver: request timed out",
+            ),
+            (
+                Unavailable::TooManyRequests.into(),
+                Code::Unknown,
+                "etcdserver: too many requests",
+            ),
+            (
+                Unavailable::Stopped.into(),
+                Code::Unavailable,
+                "etcdserver: server stopped",
+            ),
+            (
+                Error::Fault,
+                Code::Unavailable,
+                "etcdserver: server stopped",
+            ),
         ];
         for (error, code, text) in table {
             let status = status(error);
@@ -153,31 +241,91 @@ mod tests {
     #[test]
     fn every_refusal_of_auth_has_etcds_code_and_text() {
         let table: [(Rejection, Code, &str); 18] = [
-            (Rejection::RootUserNotExist, Code::FailedPrecondition, "etcdserver: root user does not exist"),
-            (Rejection::RootRoleNotGranted, Code::FailedPrecondition, "etcdserver: root user does not have root role"),
-            (Rejection::UserExists, Code::FailedPrecondition, "etcdserver: user name already exists"),
-            (Rejection::UserNameEmpty, Code::InvalidArgument, "etcdserver: user name is empty"),
-            (Rejection::UserNotFound, Code::FailedPrecondition, "etcdserver: user name not found"),
-            (Rejection::RoleExists, Code::FailedPrecondition, "etcdserver: role name already exists"),
-            (Rejection::RoleNotFound, Code::FailedPrecondition, "etcdserver: role name not found"),
-            (Rejection::RoleNameEmpty, Code::InvalidArgument, "etcdserver: role name is empty"),
+            (
+                Rejection::RootUserNotExist,
+                Code::FailedPrecondition,
+                "etcdserver: root user does not exist",
+            ),
+            (
+                Rejection::RootRoleNotGranted,
+                Code::FailedPrecondition,
+                "etcdserver: root user does not have root role",
+            ),
+            (
+                Rejection::UserExists,
+                Code::FailedPrecondition,
+                "etcdserver: user name already exists",
+            ),
+            (
+                Rejection::UserNameEmpty,
+                Code::InvalidArgument,
+                "etcdserver: user name is empty",
+            ),
+            (
+                Rejection::UserNotFound,
+                Code::FailedPrecondition,
+                "etcdserver: user name not found",
+            ),
+            (
+                Rejection::RoleExists,
+                Code::FailedPrecondition,
+                "etcdserver: role name already exists",
+            ),
+            (
+                Rejection::RoleNotFound,
+                Code::FailedPrecondition,
+                "etcdserver: role name not found",
+            ),
+            (
+                Rejection::RoleNameEmpty,
+                Code::InvalidArgument,
+                "etcdserver: role name is empty",
+            ),
             (
                 Rejection::AuthFailed,
                 Code::InvalidArgument,
                 "etcdserver: authentication failed, invalid user ID or password",
             ),
-            (Rejection::PermissionNotGiven, Code::InvalidArgument, "etcdserver: permission not given"),
-            (Rejection::PermissionDenied, Code::PermissionDenied, "etcdserver: permission denied"),
-            (Rejection::RoleNotGranted, Code::FailedPrecondition, "etcdserver: role is not granted to the user"),
+            (
+                Rejection::PermissionNotGiven,
+                Code::InvalidArgument,
+                "etcdserver: permission not given",
+            ),
+            (
+                Rejection::PermissionDenied,
+                Code::PermissionDenied,
+                "etcdserver: permission denied",
+            ),
+            (
+                Rejection::RoleNotGranted,
+                Code::FailedPrecondition,
+                "etcdserver: role is not granted to the user",
+            ),
             (
                 Rejection::PermissionNotGranted,
                 Code::FailedPrecondition,
                 "etcdserver: permission is not granted to the role",
             ),
-            (Rejection::AuthNotEnabled, Code::FailedPrecondition, "etcdserver: authentication is not enabled"),
-            (Rejection::InvalidAuthToken, Code::Unauthenticated, "etcdserver: invalid auth token"),
-            (Rejection::InvalidAuthManagement, Code::InvalidArgument, "etcdserver: invalid auth management"),
-            (Rejection::AuthOldRevision, Code::InvalidArgument, "etcdserver: revision of auth store is old"),
+            (
+                Rejection::AuthNotEnabled,
+                Code::FailedPrecondition,
+                "etcdserver: authentication is not enabled",
+            ),
+            (
+                Rejection::InvalidAuthToken,
+                Code::Unauthenticated,
+                "etcdserver: invalid auth token",
+            ),
+            (
+                Rejection::InvalidAuthManagement,
+                Code::InvalidArgument,
+                "etcdserver: invalid auth management",
+            ),
+            (
+                Rejection::AuthOldRevision,
+                Code::InvalidArgument,
+                "etcdserver: revision of auth store is old",
+            ),
             (
                 Rejection::PasswordNotWanted,
                 Code::Unknown,
@@ -193,15 +341,31 @@ mod tests {
     #[test]
     fn changes_of_the_membership_are_refused_in_etcds_words() {
         let table: [(Status, Code, &str); 13] = [
-            (members_status(MembersError::NotFound), Code::NotFound, "member not found"),
-            (members_status(MembersError::IdExists), Code::FailedPrecondition, "member ID already exist"),
-            (members_status(MembersError::PeerUrlExists), Code::FailedPrecondition, "Peer URLs already exists"),
+            (
+                members_status(MembersError::NotFound),
+                Code::NotFound,
+                "member not found",
+            ),
+            (
+                members_status(MembersError::IdExists),
+                Code::FailedPrecondition,
+                "member ID already exist",
+            ),
+            (
+                members_status(MembersError::PeerUrlExists),
+                Code::FailedPrecondition,
+                "Peer URLs already exists",
+            ),
             (
                 members_status(MembersError::TooManyLearners),
                 Code::FailedPrecondition,
                 "too many learner members in cluster",
             ),
-            (members_status(MembersError::NotLearner), Code::FailedPrecondition, "can only promote a learner member"),
+            (
+                members_status(MembersError::NotLearner),
+                Code::FailedPrecondition,
+                "can only promote a learner member",
+            ),
             (
                 members_status(MembersError::LearnerNotReady),
                 Code::FailedPrecondition,
@@ -212,11 +376,31 @@ mod tests {
                 Code::Unknown,
                 "re-configuration failed due to not enough started members",
             ),
-            (members_status(MembersError::Unhealthy), Code::Unavailable, "unhealthy cluster"),
-            (members_status(MembersError::NoLeader), Code::Unavailable, "no leader"),
-            (members_status(MembersError::Unknown), Code::Unavailable, "request timed out"),
-            (transfer_status(TransferError::NotLeader), Code::FailedPrecondition, "not leader"),
-            (transfer_status(TransferError::NotAVoter), Code::FailedPrecondition, "bad leader transferee"),
+            (
+                members_status(MembersError::Unhealthy),
+                Code::Unavailable,
+                "unhealthy cluster",
+            ),
+            (
+                members_status(MembersError::NoLeader),
+                Code::Unavailable,
+                "no leader",
+            ),
+            (
+                members_status(MembersError::Unknown),
+                Code::Unavailable,
+                "request timed out",
+            ),
+            (
+                transfer_status(TransferError::NotLeader),
+                Code::FailedPrecondition,
+                "not leader",
+            ),
+            (
+                transfer_status(TransferError::NotAVoter),
+                Code::FailedPrecondition,
+                "bad leader transferee",
+            ),
             (
                 transfer_status(TransferError::Timeout),
                 Code::Unknown,
@@ -224,7 +408,10 @@ mod tests {
             ),
         ];
         for (status, code, text) in table {
-            assert_eq!((status.code(), status.message()), (code, &*format!("etcdserver: {text}")));
+            assert_eq!(
+                (status.code(), status.message()),
+                (code, &*format!("etcdserver: {text}"))
+            );
         }
     }
 }

@@ -1,11 +1,12 @@
 //! The server for clients: gRPC and HTTP on one listener.
 //!
-//! It has everything between a client's bytes and [`node::Handle`]: connections and their deadlines, credentials, the
-//! etcd v3 services, the routes for operators, and metrics. No client can occupy a task, a connection or memory without
-//! a limit. Codes and error texts are those that etcd's clients know.
+//! It has everything between a client's bytes and [`node::Handle`]: connections and their
+//! deadlines, credentials, the etcd v3 services, the routes for operators, and metrics. No client
+//! can occupy a task, a connection or memory without a limit. Codes and error texts are those that
+//! etcd's clients know.
 //!
-//! `node` and the crates below it execute the requests. The crate `rest` provides the REST API, and passes its routes
-//! to [`Server::new`].
+//! `node` and the crates below it execute the requests. The crate `rest` provides the REST API, and
+//! passes its routes to [`Server::new`].
 
 mod options;
 mod served_apis;
@@ -46,7 +47,9 @@ mod process;
 
 pub use access::{Names, RefusedPage, authority};
 pub use audit::{Audit, AuditPlace, AuditScope};
-pub use auth::{AccessTokens, Callers, ClientCertificate, Credentials, ScopeKind, Secured, TokenGrant};
+pub use auth::{
+    AccessTokens, Callers, ClientCertificate, Credentials, ScopeKind, Secured, TokenGrant,
+};
 pub use connection::admission::Allowance;
 pub use connection::request_memory::{ARRIVAL_DEADLINE, RequestMemoryExceeded, whole_body};
 pub use conversions::convert;

@@ -1,6 +1,8 @@
-//! The table of gRPC methods: the name of each, its callers, its paths in the JSON gateway, and its line in the audit log.
+//! The table of gRPC methods: the name of each, its callers, its paths in the JSON gateway, and its
+//! line in the audit log.
 //!
-//! Metrics, gateway, permissions and audit log all read this table. CONTRIBUTING.md explains how to add a method.
+//! Metrics, gateway, permissions and audit log all read this table. CONTRIBUTING.md explains how to
+//! add a method.
 
 use std::fmt;
 
@@ -66,8 +68,9 @@ macro_rules! methods {
     };
 }
 
-// First line of a row: kind of call, name, request and answer. Second line: callers, paths below `/v3/`, whether the audit log counts the call as
-// a read or a change, and the objects that its line names. A stream without a request shares it with another method, or is not in the log.
+// First line of a row: kind of call, name, request and answer. Second line: callers, paths below
+// `/v3/`, whether the audit log counts the call as a read or a change, and the objects that its
+// line names. A stream without a request shares it with another method, or is not in the log.
 methods! {
     |request, on|
     "etcdserverpb.KV" {
@@ -210,15 +213,25 @@ impl Method {
         matches!(self, Self::Snapshot)
     }
 
-    /// Whether the duration of a call shows the speed of the member. It does not if the call waits for other clients.
+    /// Whether the duration of a call shows the speed of the member. It does not if the call waits
+    /// for other clients.
     pub(crate) fn is_work(self) -> bool {
         self.row().kind == "unary" && !matches!(self, Self::Lock | Self::Campaign)
     }
 
     /// Returns the labels of the method in the metrics.
     pub(crate) const fn labels(self) -> [(&'static str, &'static str); 3] {
-        let Row { kind, service, name, .. } = self.row();
-        [("grpc_type", kind), ("grpc_service", service), ("grpc_method", name)]
+        let Row {
+            kind,
+            service,
+            name,
+            ..
+        } = self.row();
+        [
+            ("grpc_type", kind),
+            ("grpc_service", service),
+            ("grpc_method", name),
+        ]
     }
 
     /// Returns the service and the name of the method.

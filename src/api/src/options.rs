@@ -10,7 +10,8 @@ use crate::auth::AccessTokens;
 use crate::signing_keys::FencingKeys;
 use crate::traces::Traces;
 
-/// Largest message of a client in bytes: etcd's largest request, and its allowance for the message around it.
+/// Largest message of a client in bytes: etcd's largest request, and its allowance for the message
+/// around it.
 const MESSAGE_BYTES_MAX: usize = 1_572_864 + 512 * 1024;
 
 /// Limits and deadlines of the server for clients.
@@ -18,17 +19,19 @@ const MESSAGE_BYTES_MAX: usize = 1_572_864 + 512 * 1024;
 pub struct Options {
     /// Largest gRPC message of a client in bytes. Larger watch responses are fragmented.
     pub message_bytes_max: usize,
-    /// Maximum number of concurrent HTTP/2 streams of a connection. As in etcd, the default is `u32::MAX`: jetcd opens a
-    /// stream for each watcher. The server has its own limit for this value, which is lower while authentication is on.
+    /// Maximum number of concurrent HTTP/2 streams of a connection. As in etcd, the default is
+    /// `u32::MAX`: jetcd opens a stream for each watcher. The server has its own limit for this
+    /// value, which is lower while authentication is on.
     pub max_concurrent_streams: u32,
-    /// Maximum number of concurrent connections over all listeners. At the limit, an unused connection is closed for a
-    /// new one. If all are in use, the new one is refused. The process's limit of open files, minus those of the store,
-    /// applies too. The last eighth is reserved for addresses without a connection, or with authentication for new connections.
+    /// Maximum number of concurrent connections over all listeners. At the limit, an unused
+    /// connection is closed for a new one. If all are in use, the new one is refused. The process's
+    /// limit of open files, minus those of the store, applies too. The last eighth is reserved for
+    /// addresses without a connection, or with authentication for new connections.
     pub connections_max: usize,
     /// Maximum number of concurrent connections from one address, or one 64-bit network of IPv6.
     pub connections_per_address_max: usize,
-    /// Maximum number of requests per second from one address; also the burst. `None`: no limit. Keepalives and
-    /// releases are exempt.
+    /// Maximum number of requests per second from one address; also the burst. `None`: no limit.
+    /// Keepalives and releases are exempt.
     pub requests_per_second: Option<NonZeroU32>,
     /// Maximum number of requests per second of each user, while authentication is on.
     pub requests_per_second_per_user: Option<NonZeroU32>,
@@ -48,7 +51,8 @@ pub struct Options {
     pub origins: Names,
     /// Trusted external issuers of access tokens, while authentication is on.
     pub access_tokens: Option<AccessTokens>,
-    /// The key that encrypts secrets of configurations. `None`: this member neither encrypts nor decrypts them.
+    /// The key that encrypts secrets of configurations. `None`: this member neither encrypts nor
+    /// decrypts them.
     pub config_secret_key: Option<SecretKey>,
     /// The keys that sign fencing tokens. `None`: this member signs none.
     pub fencing_keys: Option<FencingKeys>,
@@ -56,7 +60,8 @@ pub struct Options {
     pub audit: Option<Audit>,
     /// The traces of requests.
     pub traces: Option<Traces>,
-    /// The program that checks JSON schemas in a child process. With `None`, this process checks them itself, and cannot stop a check.
+    /// The program that checks JSON schemas in a child process. With `None`, this process checks
+    /// them itself, and cannot stop a check.
     pub schema_program: Option<PathBuf>,
 }
 

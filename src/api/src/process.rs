@@ -27,13 +27,17 @@ impl Usage {
         Self::parse(&fs::read_to_string("/proc/self/stat").ok()?)
     }
 
-    /// Parses the file. The second field is the program's name in brackets, and may have any characters. The numbers
-    /// begin after the last bracket.
+    /// Parses the file. The second field is the program's name in brackets, and may have any
+    /// characters. The numbers begin after the last bracket.
     fn parse(stat: &str) -> Option<Self> {
         let (_, numbers) = stat.rsplit_once(')')?;
         let fields: Vec<&str> = numbers.split_ascii_whitespace().collect();
         // The first of `fields` is field 3 of proc(5).
-        let field = |number: usize| fields.get(number - 3).and_then(|text| text.parse::<u64>().ok());
+        let field = |number: usize| {
+            fields
+                .get(number - 3)
+                .and_then(|text| text.parse::<u64>().ok())
+        };
         #[expect(clippy::cast_precision_loss, reason = "ticks stay far below 2^52")]
         let seconds = |number: usize| field(number).map(|ticks| ticks as f64 / TICKS_PER_SECOND);
         Some(Self {
@@ -47,12 +51,18 @@ impl Usage {
     /// Start time of the process in seconds since 1970.
     pub(crate) fn started_at(&self) -> Option<f64> {
         let stat = fs::read_to_string("/proc/stat").ok()?;
-        let boot: f64 = stat.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()?;
+        let boot: f64 = stat
+            .lines()
+            .find_map(|line| line.strip_prefix("btime "))?
+            .trim()
+            .parse()
+            .ok()?;
         Some(boot + self.started_after_boot)
     }
 }
 
-/// Number of open files. Linux 6.2 and later report it; otherwise they are counted, which is slow for many files.
+/// Number of open files. Linux 6.2 and later report it; otherwise they are counted, which is slow
+/// for many files.
 pub(crate) fn open_files() -> Option<usize> {
     const FILES: &str = "/proc/self/fd";
     match fs::metadata(FILES).ok()?.len() {
@@ -69,7 +79,11 @@ pub(crate) fn open_files_max() -> Option<usize> {
 /// Limit of the address space in bytes; the largest number if it is unlimited.
 pub(crate) fn virtual_bytes_max() -> Option<u64> {
     let limit = limit("Max address space")?;
-    if limit == "unlimited" { Some(u64::MAX) } else { limit.parse().ok() }
+    if limit == "unlimited" {
+        Some(u64::MAX)
+    } else {
+        limit.parse().ok()
+    }
 }
 
 /// The soft limit of this name.
@@ -87,8 +101,12 @@ mod tests {
     fn a_name_with_brackets_and_blanks_does_not_shift_the_numbers() {
         let stat = "7 (a) b) (c) R 1 1 1 0 -1 4194304 1 0 0 0 250 50 0 0 20 0 3 0 1200 8192 2 18446744073709551615 1";
         let usage = Usage::parse(stat).expect("a line of numbers");
-        let expected =
-            Usage { cpu_seconds: 3.0, virtual_bytes: 8192, resident_bytes: 2 * PAGE_BYTES, started_after_boot: 12.0 };
+        let expected = Usage {
+            cpu_seconds: 3.0,
+            virtual_bytes: 8192,
+            resident_bytes: 2 * PAGE_BYTES,
+            started_after_boot: 12.0,
+        };
         assert_eq!(usage, expected);
     }
 

@@ -41,7 +41,8 @@ use crate::traces::{Protocol, RequestSpan, Traces};
 use crate::traffic::Traffic;
 use crate::wake_queue::WakeQueue;
 
-/// Maximum number of headers of a request, as hyper has it for HTTP/1. Each takes about 150 bytes until the answer has ended.
+/// Maximum number of headers of a request, as hyper has it for HTTP/1. Each takes about 150 bytes
+/// until the answer has ended.
 const HEADERS_MAX: usize = 100;
 
 /// Routes the requests of one connection. Cheap to clone.
@@ -74,11 +75,24 @@ impl RequestRouter {
         traffic: Traffic,
         options: &Options,
     ) -> Self {
-        let (traces, message_bytes_max) = (options.traces.clone(), options.message_bytes_max);
+        let traces = options.traces.clone();
+        let message_bytes_max = options.message_bytes_max;
         let access_tokens = options.access_tokens.clone();
-        let routes =
-            Arc::new(Routes { handle, grpc, http, monitoring, traffic, traces, access_tokens, message_bytes_max });
-        Self { routes, apis: ServedApis::default(), caller: Caller::default() }
+        let routes = Arc::new(Routes {
+            handle,
+            grpc,
+            http,
+            monitoring,
+            traffic,
+            traces,
+            access_tokens,
+            message_bytes_max,
+        });
+        Self {
+            routes,
+            apis: ServedApis::default(),
+            caller: Caller::default(),
+        }
     }
 
     /// Limits the router to `apis`.
@@ -103,28 +117,49 @@ impl RequestRouter {
 
     /// The account of a request with these headers, while authentication is on.
     fn account(&self, headers: &HeaderMap) -> Account {
-        let Caller { certificate, memory, activity, .. } = &self.caller;
-        let Routes { handle, access_tokens, .. } = &*self.routes;
-        match Credentials::cached_user(headers, certificate.as_ref(), handle, access_tokens.as_ref()) {
+        let Caller {
+            certificate,
+            memory,
+            activity,
+            ..
+        } = &self.caller;
+        let Routes {
+            handle,
+            access_tokens,
+            ..
+        } = &*self.routes;
+        match Credentials::cached_user(
+            headers,
+            certificate.as_ref(),
+            handle,
+            access_tokens.as_ref(),
+        ) {
             Some(user) => memory.of_user(&user),
             None => memory.anonymous(activity),
         }
     }
 
-    /// Checks the unknown JSON Web Token of a request, and then answers the request. So the request of a user does not depend on the
-    /// anonymous pools, which other clients can fill. The request counts in no pool meanwhile, so it needs the `turn` of its connection.
+    /// Checks the unknown JSON Web Token of a request, and then answers the request. So the request
+    /// of a user does not depend on the anonymous pools, which other clients can fill. The request
+    /// counts in no pool meanwhile, so it needs the `turn` of its connection.
     async fn answer_after_check(
         self,
         request: Request<Incoming>,
         credentials: Credentials,
         turn: OwnedSemaphorePermit,
     ) -> <Answer as Future>::Output {
-        let Caller { memory, activity, .. } = &self.caller;
+        let Caller {
+            memory, activity, ..
+        } = &self.caller;
         let checking = (turn, activity.begin());
-        let account = match credentials.checked_user(&self.routes.handle, self.routes.access_tokens.as_ref()).await {
+        let account = match credentials
+            .checked_user(&self.routes.handle, self.routes.access_tokens.as_ref())
+            .await
+        {
             Some(user) => memory.of_user(&user),
             None => {
-                // A forged signature costs up to milliseconds, so other tasks run before the next check.
+                // A forged signature costs up to milliseconds, so other tasks run before the next
+                // check.
                 tokio::task::yield_now().await;
                 memory.anonymous(activity)
             }
@@ -134,24 +169,54 @@ impl RequestRouter {
         answer.await
     }
 
-    fn answer(&self, mut request: Request<Incoming>, needs_authentication: bool, account: &Account) -> Answer {
+    fn answer(
+        &self,
+        mut request: Request<Incoming>,
+        needs_authentication: bool,
+        account: &Account,
+    ) -> Answer {
         let routes = &*self.routes;
-        self.caller.mark(&mut request, needs_authentication, account);
+        self.caller
+            .mark(&mut request, needs_authentication, account);
         let active_request = Some(self.caller.activity.begin());
-        let (charge, request_memory) = (account.charge(needs_authentication), account.requests());
-        let speaks_grpc = matches!(self.apis, ServedApis::Everything | ServedApis::Grpc) && is_grpc(&request);
-        let protocol = if speaks_grpc { Protocol::Grpc } else { Protocol::Http };
-        let span = routes.traces.as_ref().and_then(|traces| traces.begin(&request, protocol));
+        let charge = account.charge(needs_authentication);
+        let request_memory = account.requests();
+        let speaks_grpc =
+            matches!(self.apis, ServedApis::Everything | ServedApis::Grpc) && is_grpc(&request);
+        let protocol = if speaks_grpc {
+            Protocol::Grpc
+        } else {
+            Protocol::Http
+        };
+        let span = routes
+            .traces
+            .as_ref()
+            .and_then(|traces| traces.begin(&request, protocol));
         let response = if charge.is_none() && !ops::is_probe(request.uri().path()) {
             routes.refuse(request.uri().path(), speaks_grpc)
         } else if request.headers().len() > HEADERS_MAX {
-            Pending::Http(Box::pin(std::future::ready(Ok(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE.into_response()))))
+            Pending::Http(Box::pin(std::future::ready(Ok(
+                StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE.into_response(),
+            ))))
         } else if speaks_grpc {
-            routes.call_grpc(with_body(request, &request_memory), request_memory.of_call(), &request_memory)
+            routes.call_grpc(
+                with_body(request, &request_memory),
+                request_memory.of_call(),
+                &request_memory,
+            )
         } else {
-            routes.call_http(with_body(request, &request_memory), self.apis, &request_memory)
+            routes.call_http(
+                with_body(request, &request_memory),
+                self.apis,
+                &request_memory,
+            )
         };
-        Answer { response, span, active_request, charge }
+        Answer {
+            response,
+            span,
+            active_request,
+            charge,
+        }
     }
 }
 
@@ -177,15 +242,19 @@ impl Service<Request<Incoming>> for RequestRouter {
             && let Some(credentials) = Credentials::of_signed_token(request.headers())
             && let Some(turn) = self.caller.activity.early_check()
         {
-            return future::Either::Right(Box::pin(self.clone().answer_after_check(request, credentials, turn)));
+            return future::Either::Right(Box::pin(self.clone().answer_after_check(
+                request,
+                credentials,
+                turn,
+            )));
         }
         future::Either::Left(self.answer(request, needs_authentication, &account))
     }
 }
 
 impl Routes {
-    /// Answers a gRPC call. `share` is the memory for its incomplete messages; `None` if its pool has too many
-    /// requests.
+    /// Answers a gRPC call. `share` is the memory for its incomplete messages; `None` if its pool
+    /// has too many requests.
     fn call_grpc(
         &self,
         mut request: Request<RequestBody>,
@@ -201,13 +270,21 @@ impl Routes {
                 .and_then(|is_gzip| Ok((share.ok_or_else(too_many_requests)?, is_gzip)))
         };
         let inbound = |body, share| {
-            Inbound::new(Either::Left(body), &path, self.message_bytes_max, received.clone(), Some(share))
+            Inbound::new(
+                Either::Left(body),
+                &path,
+                self.message_bytes_max,
+                received.clone(),
+                Some(share),
+            )
         };
         let response = match admitted {
             Ok((share, false)) => self.grpc.call(request.map(|body| inbound(body, share))),
             Ok((share, true)) => {
                 let inflater = Inflater::new(memory.share());
-                let response = self.grpc.call(request.map(|body| inbound(body, share).inflating(inflater.clone())));
+                let response = self
+                    .grpc
+                    .call(request.map(|body| inbound(body, share).inflating(inflater.clone())));
                 Box::pin(async move {
                     // The inflated request counts until the service has answered.
                     let _counted = inflater;
@@ -216,7 +293,11 @@ impl Routes {
             }
             Err(refused) => Box::pin(std::future::ready(Ok(refused.into_http()))),
         };
-        Pending::Grpc { path, response, sent: sent.clone() }
+        Pending::Grpc {
+            path,
+            response,
+            sent: sent.clone(),
+        }
     }
 
     /// Refuses a request, because its pool has reached the memory limit.
@@ -224,8 +305,15 @@ impl Routes {
         if !speaks_grpc {
             return Pending::Http(Box::pin(std::future::ready(Ok(too_much(LIMIT_REACHED)))));
         }
-        let response = Box::pin(std::future::ready(Ok(Status::resource_exhausted(LIMIT_REACHED).into_http())));
-        Pending::Grpc { path: path.to_owned(), response, sent: self.traffic.sent.clone() }
+        let response = Box::pin(std::future::ready(Ok(Status::resource_exhausted(
+            LIMIT_REACHED,
+        )
+        .into_http())));
+        Pending::Grpc {
+            path: path.to_owned(),
+            response,
+            sent: self.traffic.sent.clone(),
+        }
     }
 
     fn call_http(
@@ -261,16 +349,27 @@ impl Routes {
     }
 }
 
-/// Begins to [read ahead](ReadAhead) the body of a request, if it is a stream of requests over HTTP/2.
+/// Begins to [read ahead](ReadAhead) the body of a request, if it is a stream of requests over
+/// HTTP/2.
 fn with_body(request: Request<Incoming>, memory: &RequestMemory) -> Request<RequestBody> {
     let path = request.uri().path();
-    let of_gateway = || !path.starts_with("/v1/") && (path.ends_with("/watch") || path.ends_with("/lease/keepalive"));
-    let is_stream = request.version() == Version::HTTP_2 && (STREAMS.contains(&path) || of_gateway());
-    request.map(|body| if is_stream { Either::Right(ReadAhead::new(body, memory.share())) } else { Either::Left(body) })
+    let of_gateway = || {
+        !path.starts_with("/v1/")
+            && (path.ends_with("/watch") || path.ends_with("/lease/keepalive"))
+    };
+    let is_stream =
+        request.version() == Version::HTTP_2 && (STREAMS.contains(&path) || of_gateway());
+    request.map(|body| {
+        if is_stream {
+            Either::Right(ReadAhead::new(body, memory.share()))
+        } else {
+            Either::Left(body)
+        }
+    })
 }
 
-/// The URI with a single slash at the start of its path. Clients whose endpoint ends with a slash request
-/// `//v3/kv/range`.
+/// The URI with a single slash at the start of its path. Clients whose endpoint ends with a slash
+/// request `//v3/kv/range`.
 fn with_one_slash(uri: &Uri) -> Option<Uri> {
     let path = uri.path_and_query()?.as_str();
     let rest = path.strip_prefix("//")?.trim_start_matches('/');
@@ -281,7 +380,8 @@ fn with_one_slash(uri: &Uri) -> Option<Uri> {
 
 /// The answer to HTTP requests on a socket for gRPC only.
 fn only_grpc() -> Response<axum::body::Body> {
-    let text = "This address only serves gRPC. HTTP has its own address (--listen-client-http-urls).\n";
+    let text =
+        "This address only serves gRPC. HTTP has its own address (--listen-client-http-urls).\n";
     (StatusCode::NOT_FOUND, text).into_response()
 }
 
@@ -293,14 +393,19 @@ fn too_much(reason: &str) -> Response<axum::body::Body> {
 /// Whether a request is gRPC: HTTP/2, a POST, and Protocol Buffers.
 fn is_grpc<B>(request: &Request<B>) -> bool {
     let of_grpc = |content_type: &[u8]| {
-        content_type.strip_prefix(b"application/grpc").is_some_and(|rest| {
-            let rest = rest.strip_prefix(b"+proto").unwrap_or(rest);
-            rest.is_empty() || rest.starts_with(b";")
-        })
+        content_type
+            .strip_prefix(b"application/grpc")
+            .is_some_and(|rest| {
+                let rest = rest.strip_prefix(b"+proto").unwrap_or(rest);
+                rest.is_empty() || rest.starts_with(b";")
+            })
     };
     request.version() == Version::HTTP_2
         && request.method() == Method::POST
-        && request.headers().get(CONTENT_TYPE).is_some_and(|value| of_grpc(value.as_bytes()))
+        && request
+            .headers()
+            .get(CONTENT_TYPE)
+            .is_some_and(|value| of_grpc(value.as_bytes()))
 }
 
 /// A pending response.
@@ -308,12 +413,17 @@ pub(crate) struct Answer {
     response: Pending,
     span: Option<RequestSpan>,
     active_request: Option<ActiveRequest>,
-    /// The memory of the request. `None`: the request is refused, because its pool has reached the limit.
+    /// The memory of the request. `None`: the request is refused, because its pool has reached the
+    /// limit.
     charge: Option<Charge>,
 }
 
 enum Pending {
-    Grpc { path: String, response: BoxFuture<'static, Result<Response<tonic::body::Body>, Infallible>>, sent: Counter },
+    Grpc {
+        path: String,
+        response: BoxFuture<'static, Result<Response<tonic::body::Body>, Infallible>>,
+        sent: Counter,
+    },
     Http(BoxFuture<'static, Result<Response<axum::body::Body>, Infallible>>),
 }
 
@@ -322,15 +432,22 @@ impl Future for Answer {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let response = match &mut self.response {
-            Pending::Grpc { path, response, sent } => response
+            Pending::Grpc {
+                path,
+                response,
+                sent,
+            } => response.as_mut().poll(cx).map_ok(|response| {
+                Outbound::of(with_reason(path, response), sent.clone()).map(Content::Left)
+            }),
+            Pending::Http(answer) => answer
                 .as_mut()
                 .poll(cx)
-                .map_ok(|response| Outbound::of(with_reason(path, response), sent.clone()).map(Content::Left)),
-            Pending::Http(answer) => answer.as_mut().poll(cx).map_ok(|response| response.map(Content::Right)),
+                .map_ok(|response| response.map(Content::Right)),
         };
         self.charge.iter_mut().for_each(Charge::settle);
         let response = ready!(response)?;
-        let (mut span, active_request) = (self.span.take(), self.active_request.take());
+        let mut span = self.span.take();
+        let active_request = self.active_request.take();
         if let Some(span) = &mut span {
             match response.body() {
                 Content::Left(_) => span.ended(response.headers()),
@@ -350,14 +467,16 @@ impl Future for Answer {
     }
 }
 
-/// Adds the first frame of the body to the response, if it is ready. Then the connection can compute the length of a
-/// short answer. Later frames are only made when the client reads.
+/// Adds the first frame of the body to the response, if it is ready. Then the connection can
+/// compute the length of a short answer. Later frames are only made when the client reads.
 fn begun(mut response: Response<ResponseBody>, cx: &mut Context<'_>) -> Response<ResponseBody> {
     let body = response.body_mut();
     if body.is_end_stream() {
         return response;
     }
-    let Poll::Ready(next) = body.poll_content(cx) else { return response };
+    let Poll::Ready(next) = body.poll_content(cx) else {
+        return response;
+    };
     let is_refused = body.is_over && matches!(body.content, Content::Right(_));
     body.is_over |= next.is_none();
     body.next = next;
@@ -389,20 +508,31 @@ pub(crate) struct ResponseBody {
 type Content = Either<Outbound<tonic::body::Body>, axum::body::Body>;
 
 impl ResponseBody {
-    fn poll_content(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Sending>, Error>>> {
+    fn poll_content(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Sending>, Error>>> {
         let frame = Pin::new(&mut self.content).poll_frame(cx);
         self.charge.iter_mut().for_each(Charge::settle);
-        let Some(frame) = ready!(frame) else { return Poll::Ready(None) };
+        let Some(frame) = ready!(frame) else {
+            return Poll::Ready(None);
+        };
         let counted = frame.map(|frame| {
             frame.map_data(|bytes| {
-                let Some(charge) = &mut self.charge else { return Sending::free(bytes) };
+                let Some(charge) = &mut self.charge else {
+                    return Sending::free(bytes);
+                };
                 charge.sending(bytes).unwrap_or_else(|| {
                     self.is_over = true;
                     Sending::free(Bytes::new())
                 })
             })
         });
-        Poll::Ready(Some(if self.is_over { refusal(&self.content) } else { counted }))
+        Poll::Ready(Some(if self.is_over {
+            refusal(&self.content)
+        } else {
+            counted
+        }))
     }
 }
 
@@ -429,7 +559,10 @@ impl Body for ResponseBody {
     type Data = Sending;
     type Error = Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Sending>, Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Sending>, Error>>> {
         let frame = match self.next.take() {
             Some(next) => Some(next),
             None if self.is_over => None,
@@ -450,8 +583,13 @@ impl Body for ResponseBody {
 
     fn size_hint(&self) -> SizeHint {
         let rest = self.content.size_hint();
-        let next = self.next.as_ref().and_then(|next| next.as_ref().ok()?.data_ref());
-        let Some(next) = next.map(|next| next.remaining() as u64) else { return rest };
+        let next = self
+            .next
+            .as_ref()
+            .and_then(|next| next.as_ref().ok()?.data_ref());
+        let Some(next) = next.map(|next| next.remaining() as u64) else {
+            return rest;
+        };
         let mut all = SizeHint::new();
         if let Some(upper) = rest.upper() {
             all.set_upper(upper + next);
@@ -472,7 +610,10 @@ mod tests {
     use super::*;
 
     fn request(version: Version, method: Method, content_type: &'static str) -> Request<()> {
-        let request = Request::builder().version(version).method(method).header(CONTENT_TYPE, content_type);
+        let request = Request::builder()
+            .version(version)
+            .method(method)
+            .header(CONTENT_TYPE, content_type);
         request.body(()).expect("a request")
     }
 
@@ -481,20 +622,43 @@ mod tests {
         // Two requests count as 8 KiB each, so 10 bytes are left for their answers.
         let account = Account::with_limit(16 * 1024 + 10);
         let answer = |text: &'static str| {
-            let (content, charge) = (Content::Right(text.into()), account.charge(false));
-            let body = ResponseBody { content, next: None, is_over: false, span: None, _active_request: None, charge };
+            let content = Content::Right(text.into());
+            let charge = account.charge(false);
+            let body = ResponseBody {
+                content,
+                next: None,
+                is_over: false,
+                span: None,
+                _active_request: None,
+                charge,
+            };
             begun(Response::new(body), &mut Context::from_waker(Waker::noop()))
         };
         let read = async |answer: Response<ResponseBody>| {
             let length = answer.body().size_hint().exact();
-            let (status, body) = (answer.status(), answer.into_body().collect().await.expect("a body").to_bytes());
+            let status = answer.status();
+            let body = answer
+                .into_body()
+                .collect()
+                .await
+                .expect("a body")
+                .to_bytes();
             assert_eq!(length, Some(body.len() as u64));
             (status, body)
         };
         let unread = answer("one answer of any length");
-        assert_eq!(read(answer("another")).await, (StatusCode::TOO_MANY_REQUESTS, LIMIT_REACHED.into()));
-        assert_eq!(read(unread).await, (StatusCode::OK, "one answer of any length".into()));
-        assert_eq!(read(answer("another")).await, (StatusCode::OK, "another".into()));
+        assert_eq!(
+            read(answer("another")).await,
+            (StatusCode::TOO_MANY_REQUESTS, LIMIT_REACHED.into())
+        );
+        assert_eq!(
+            read(unread).await,
+            (StatusCode::OK, "one answer of any length".into())
+        );
+        assert_eq!(
+            read(answer("another")).await,
+            (StatusCode::OK, "another".into())
+        );
         assert!(answer("").body().is_end_stream());
     }
 
@@ -518,31 +682,66 @@ mod tests {
         client.initial_stream_window_size(0_u32);
         let (mut sender, connection) = client.handshake(TokioIo::new(near)).await.unwrap();
         tokio::spawn(connection);
-        let request = Request::get("http://member/").body(http_body_util::Empty::<Bytes>::new()).unwrap();
+        let request = Request::get("http://member/")
+            .body(http_body_util::Empty::<Bytes>::new())
+            .unwrap();
         let _unread = sender.send_request(request).await.unwrap();
         let patience = Duration::from_secs(60);
-        assert_eq!(tokio::time::timeout(patience, finished.recv()).await.unwrap(), Some(()));
+        assert_eq!(
+            tokio::time::timeout(patience, finished.recv())
+                .await
+                .unwrap(),
+            Some(())
+        );
     }
 
     #[test]
     fn paths_begin_with_one_slash() {
-        let cleaned = |uri: &str| with_one_slash(&uri.parse().expect("a URI")).map(|uri| uri.to_string());
-        assert_eq!(cleaned("//v3/kv/range?a=//b").as_deref(), Some("/v3/kv/range?a=//b"));
-        assert_eq!(cleaned("http://host:1///v3//x").as_deref(), Some("http://host:1/v3//x"));
+        let cleaned =
+            |uri: &str| with_one_slash(&uri.parse().expect("a URI")).map(|uri| uri.to_string());
+        assert_eq!(
+            cleaned("//v3/kv/range?a=//b").as_deref(),
+            Some("/v3/kv/range?a=//b")
+        );
+        assert_eq!(
+            cleaned("http://host:1///v3//x").as_deref(),
+            Some("http://host:1/v3//x")
+        );
         assert_eq!(cleaned("/v1/keys//x"), None);
     }
 
     #[test]
     fn grpc_is_told_by_version_method_and_content_type() {
-        for content_type in ["application/grpc", "application/grpc+proto", "application/grpc; charset=utf-8"] {
-            assert!(is_grpc(&request(Version::HTTP_2, Method::POST, content_type)), "{content_type}");
+        for content_type in [
+            "application/grpc",
+            "application/grpc+proto",
+            "application/grpc; charset=utf-8",
+        ] {
+            assert!(
+                is_grpc(&request(Version::HTTP_2, Method::POST, content_type)),
+                "{content_type}"
+            );
         }
-        for content_type in
-            ["application/grpc-web", "application/grpc-web+proto", "application/grpc+json", "text/plain"]
-        {
-            assert!(!is_grpc(&request(Version::HTTP_2, Method::POST, content_type)), "{content_type}");
+        for content_type in [
+            "application/grpc-web",
+            "application/grpc-web+proto",
+            "application/grpc+json",
+            "text/plain",
+        ] {
+            assert!(
+                !is_grpc(&request(Version::HTTP_2, Method::POST, content_type)),
+                "{content_type}"
+            );
         }
-        assert!(!is_grpc(&request(Version::HTTP_11, Method::POST, "application/grpc")));
-        assert!(!is_grpc(&request(Version::HTTP_2, Method::GET, "application/grpc")));
+        assert!(!is_grpc(&request(
+            Version::HTTP_11,
+            Method::POST,
+            "application/grpc"
+        )));
+        assert!(!is_grpc(&request(
+            Version::HTTP_2,
+            Method::GET,
+            "application/grpc"
+        )));
     }
 }

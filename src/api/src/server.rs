@@ -27,8 +27,8 @@ use crate::socket::Socket;
 use crate::user_pace::Paces;
 use crate::user_rates::UserRates;
 
-/// Open files that the store (256), the peer port (1,024), the log and their maintenance need beside the connections of
-/// clients. With a low limit of open files, they get half of it.
+/// Open files that the store (256), the peer port (1,024), the log and their maintenance need
+/// beside the connections of clients. With a low limit of open files, they get half of it.
 const RESERVED_FILES: usize = 2048;
 
 /// A port for clients.
@@ -42,7 +42,8 @@ pub struct Port {
     pub apis: ServedApis,
 }
 
-/// Builds the routes of the REST API. They share the rate limits and paces of users, and the metrics with gRPC.
+/// Builds the routes of the REST API. They share the rate limits and paces of users, and the
+/// metrics with gRPC.
 pub type RestRoutes = fn(Handle, Draining, UserRates, Paces, Requests, &Options) -> Router;
 
 /// Serves the clients of one member. Cheap to clone; all clones share the limits.
@@ -62,18 +63,39 @@ impl Server {
         let draining = Draining::new(draining);
         let metrics = Arc::new(Metrics::new(handle.clone(), options.audit.as_ref()));
         let user_rates = UserRates::new(options.requests_per_second_per_user);
-        let (rates, paces) = (user_rates.clone(), Paces::default());
-        let (calls, versions) = (metrics.calls.clone(), metrics.client_versions.clone());
-        let context =
-            ServiceContext::new(handle.clone(), calls, versions, draining.clone(), rates, paces.clone(), &options);
+        let rates = user_rates.clone();
+        let paces = Paces::default();
+        let calls = metrics.calls.clone();
+        let versions = metrics.client_versions.clone();
+        let context = ServiceContext::new(
+            handle.clone(),
+            calls,
+            versions,
+            draining.clone(),
+            rates,
+            paces.clone(),
+            &options,
+        );
         let services = Arc::new(Services::new(context.clone()));
-        let (traffic, requests) = (metrics.traffic.clone(), metrics.requests.clone());
+        let traffic = metrics.traffic.clone();
+        let requests = metrics.requests.clone();
         let monitoring = ops::router(handle.clone(), metrics);
-        let rest = rest(handle.clone(), draining.clone(), user_rates, paces, requests, &options);
+        let rest = rest(
+            handle.clone(),
+            draining.clone(),
+            user_rates,
+            paces,
+            requests,
+            &options,
+        );
         let mut http = monitoring.clone().merge(rest);
         if options.serves_gateway {
-            http =
-                http.merge(gateway::router(context, Arc::clone(&services), traffic.clone(), options.message_bytes_max));
+            http = http.merge(gateway::router(
+                context,
+                Arc::clone(&services),
+                traffic.clone(),
+                options.message_bytes_max,
+            ));
         }
         let http = guarded(http, &handle, &options);
         let router = RequestRouter::new(handle, services, http, monitoring, traffic, &options);
@@ -89,10 +111,22 @@ impl Server {
         }
     }
 
-    /// Serves `listener` until `stop` is true or its sender is dropped. Then it accepts no more connections, ends
-    /// streams, lets requests finish, and returns by the drain deadline. The first `stop` ends all clones.
-    pub fn run(self, listener: TcpListener, stop: latest::Receiver<bool>) -> BoxFuture<'static, ()> {
-        self.run_at(Port { listener: listener.into(), tls: None, apis: ServedApis::Everything }, stop)
+    /// Serves `listener` until `stop` is true or its sender is dropped. Then it accepts no more
+    /// connections, ends streams, lets requests finish, and returns by the drain deadline. The
+    /// first `stop` ends all clones.
+    pub fn run(
+        self,
+        listener: TcpListener,
+        stop: latest::Receiver<bool>,
+    ) -> BoxFuture<'static, ()> {
+        self.run_at(
+            Port {
+                listener: listener.into(),
+                tls: None,
+                apis: ServedApis::Everything,
+            },
+            stop,
+        )
     }
 
     /// The same as [`Self::run`] for any kind of port.
@@ -103,8 +137,13 @@ impl Server {
     async fn serve(self, port: Port, stop: latest::Receiver<bool>) {
         let draining = Draining::new(self.drain.subscribe());
         let connections = self.connections.at(port.tls, port.apis);
-        let serving =
-            listener::serve(port.listener, connections, self.admission, draining, self.options.drain_deadline);
+        let serving = listener::serve(
+            port.listener,
+            connections,
+            self.admission,
+            draining,
+            self.options.drain_deadline,
+        );
         let told = async {
             Draining::new(stop).begun().await;
             self.drain.send_replace(true);
@@ -115,13 +154,24 @@ impl Server {
 
 /// Adds the access rules to the routes.
 fn guarded(routes: Router, handle: &Handle, options: &Options) -> Router {
-    let access = Access::new(options.hosts.clone(), options.origins.clone(), &handle.config().client_urls);
-    routes.layer(from_fn_with_state(Arc::new((access, handle.clone())), access::check))
+    let access = Access::new(
+        options.hosts.clone(),
+        options.origins.clone(),
+        &handle.config().client_urls,
+    );
+    routes.layer(from_fn_with_state(
+        Arc::new((access, handle.clone())),
+        access::check,
+    ))
 }
 
-/// The limit of connections. Without one, clients could use up the process's open files, and the log could not open its
-/// next segment.
+/// The limit of connections. Without one, clients could use up the process's open files, and the
+/// log could not open its next segment.
 fn connections_max(options: &Options) -> usize {
-    let for_clients = process::open_files_max().map_or(usize::MAX, |files| files - RESERVED_FILES.min(files / 2));
-    options.connections_max.min(for_clients).min(Semaphore::MAX_PERMITS)
+    let for_clients =
+        process::open_files_max().map_or(usize::MAX, |files| files - RESERVED_FILES.min(files / 2));
+    options
+        .connections_max
+        .min(for_clients)
+        .min(Semaphore::MAX_PERMITS)
 }

@@ -1,8 +1,9 @@
-//! Keys that sign fencing tokens, so that a resource behind a lock can verify a token without contacting the cluster.
+//! Keys that sign fencing tokens, so that a resource behind a lock can verify a token without
+//! contacting the cluster.
 //!
-//! Signatures are ES256 in a compact JWS (RFC 7515). The first key signs. All keys are published as a JSON Web Key Set
-//! (RFC 7517), so that tokens of an earlier key remain valid after a change of keys. A key is identified by its
-//! thumbprint (RFC 7638), which is the same on every member.
+//! Signatures are ES256 in a compact JWS (RFC 7515). The first key signs. All keys are published as
+//! a JSON Web Key Set (RFC 7517), so that tokens of an earlier key remain valid after a change of
+//! keys. A key is identified by its thumbprint (RFC 7638), which is the same on every member.
 
 use std::sync::Arc;
 
@@ -22,8 +23,8 @@ pub const ALGORITHM: &str = "ES256";
 
 /// The prefix of every public key on this curve in DER form: algorithm and length.
 const PUBLIC_KEY_HEAD: [u8; 26] = [
-    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce,
-    0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
+    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a,
+    0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
 ];
 
 /// Length of a coordinate in bytes.
@@ -71,23 +72,39 @@ impl FencingKeys {
     /// The error, and the index of the invalid key.
     pub fn from_pem(first: &str, others: &[String]) -> Result<Self, (usize, FencingKeyError)> {
         let signing = private_key(first).ok_or((0, FencingKeyError::NotPrivate))?;
-        let own = PublicKey::of(signing.public_key().as_ref()).ok_or((0, FencingKeyError::NoKey))?;
+        let own =
+            PublicKey::of(signing.public_key().as_ref()).ok_or((0, FencingKeyError::NoKey))?;
         let header = encoded(&serde_json::json!({"alg": ALGORITHM, "typ": TYPE, "kid": own.id}));
         let mut published = vec![own];
         for (at, text) in (1..).zip(others) {
-            let point = private_key(text).map(|key| key.public_key().as_ref().to_vec()).or_else(|| public_point(text));
-            let key = point.as_deref().and_then(PublicKey::of).ok_or((at, FencingKeyError::NoKey))?;
+            let point = private_key(text)
+                .map(|key| key.public_key().as_ref().to_vec())
+                .or_else(|| public_point(text));
+            let key = point
+                .as_deref()
+                .and_then(PublicKey::of)
+                .ok_or((at, FencingKeyError::NoKey))?;
             if !published.contains(&key) {
                 published.push(key);
             }
         }
-        Ok(Self(Arc::new(Keys { signing, random: SystemRandom::new(), header, published })))
+        Ok(Self(Arc::new(Keys {
+            signing,
+            random: SystemRandom::new(),
+            header,
+            published,
+        })))
     }
 
     /// Signs `claims`. `None` if the system has no random numbers.
     #[must_use]
     pub fn sign(&self, claims: &impl Serialize) -> Option<String> {
-        let Keys { signing, random, header, .. } = &*self.0;
+        let Keys {
+            signing,
+            random,
+            header,
+            ..
+        } = &*self.0;
         let mut token = format!("{header}.{}", encoded(claims));
         let signature = signing.sign(random, token.as_bytes()).ok()?;
         token.push('.');
@@ -104,18 +121,23 @@ impl FencingKeys {
 
 impl std::fmt::Debug for FencingKeys {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("FencingKeys").field(&self.0.published).finish()
+        f.debug_tuple("FencingKeys")
+            .field(&self.0.published)
+            .finish()
     }
 }
 
 impl PublicKey {
     /// The key for an uncompressed point.
     fn of(point: &[u8]) -> Option<Self> {
-        let (x, y) = point.strip_prefix(&[4])?.split_at_checked(COORDINATE_BYTES)?;
+        let (x, y) = point
+            .strip_prefix(&[4])?
+            .split_at_checked(COORDINATE_BYTES)?;
         if y.len() != COORDINATE_BYTES {
             return None;
         }
-        let (x, y) = (URL_SAFE_NO_PAD.encode(x), URL_SAFE_NO_PAD.encode(y));
+        let x = URL_SAFE_NO_PAD.encode(x);
+        let y = URL_SAFE_NO_PAD.encode(y);
         // The thumbprint requires exactly these members in this order.
         let named = format!(r#"{{"crv":"P-256","kty":"EC","x":"{x}","y":"{y}"}}"#);
         let id = URL_SAFE_NO_PAD.encode(Sha256::digest(named));
@@ -133,14 +155,18 @@ fn private_key(text: &str) -> Option<EcdsaKeyPair> {
 }
 
 fn public_point(text: &str) -> Option<Vec<u8>> {
-    pem(text, "PUBLIC KEY")?.strip_prefix(&PUBLIC_KEY_HEAD).map(<[u8]>::to_vec)
+    pem(text, "PUBLIC KEY")?
+        .strip_prefix(&PUBLIC_KEY_HEAD)
+        .map(<[u8]>::to_vec)
 }
 
 /// The first section with this name.
 fn pem(text: &str, name: &str) -> Option<Vec<u8>> {
     let (_, rest) = text.split_once(&format!("-----BEGIN {name}-----"))?;
     let (body, _) = rest.split_once(&format!("-----END {name}-----"))?;
-    STANDARD.decode(body.split_whitespace().collect::<String>()).ok()
+    STANDARD
+        .decode(body.split_whitespace().collect::<String>())
+        .ok()
 }
 
 #[cfg(test)]
@@ -151,35 +177,64 @@ mod tests {
 
     /// A new private key and its public key.
     fn pair() -> (String, String) {
-        let document = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new()).unwrap();
-        let section =
-            |name, der: &[u8]| format!("-----BEGIN {name}-----\n{}\n-----END {name}-----\n", STANDARD.encode(der));
+        let document =
+            EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new())
+                .unwrap();
+        let section = |name, der: &[u8]| {
+            format!(
+                "-----BEGIN {name}-----\n{}\n-----END {name}-----\n",
+                STANDARD.encode(der)
+            )
+        };
         let private = section("PRIVATE KEY", document.as_ref());
         let key = private_key(&private).unwrap();
-        let public = section("PUBLIC KEY", &[&PUBLIC_KEY_HEAD, key.public_key().as_ref()].concat());
+        let public = section(
+            "PUBLIC KEY",
+            &[&PUBLIC_KEY_HEAD, key.public_key().as_ref()].concat(),
+        );
         (private, public)
     }
 
     #[test]
     fn a_token_is_verified_by_the_published_key_that_it_names() {
-        let ((new, _), (old, old_public)) = (pair(), pair());
+        let (new, _) = pair();
+        let (old, old_public) = pair();
         let keys = FencingKeys::from_pem(&new, &[old_public.clone(), old.clone()]).unwrap();
-        assert_eq!(keys.published().len(), 2, "both halves of a key are one key");
+        assert_eq!(
+            keys.published().len(),
+            2,
+            "both halves of a key are one key"
+        );
         let token = keys.sign(&serde_json::json!({"token": 7})).unwrap();
         let (signed, signature) = token.rsplit_once('.').unwrap();
-        let header = URL_SAFE_NO_PAD.decode(signed.split_once('.').unwrap().0).unwrap();
+        let header = URL_SAFE_NO_PAD
+            .decode(signed.split_once('.').unwrap().0)
+            .unwrap();
         let header: serde_json::Value = serde_json::from_slice(&header).unwrap();
-        assert_eq!((&header["alg"], &header["typ"]), (&"ES256".into(), &TYPE.into()));
-        let key = keys.published().iter().find(|key| header["kid"] == key.id.as_str()).unwrap();
+        assert_eq!(
+            (&header["alg"], &header["typ"]),
+            (&"ES256".into(), &TYPE.into())
+        );
+        let key = keys
+            .published()
+            .iter()
+            .find(|key| header["kid"] == key.id.as_str())
+            .unwrap();
         let part = |text: &String| URL_SAFE_NO_PAD.decode(text).unwrap();
         let point = [vec![4], part(&key.x), part(&key.y)].concat();
         let verify = |signed: &str| {
             let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &point);
-            key.verify(signed.as_bytes(), &URL_SAFE_NO_PAD.decode(signature).unwrap())
+            key.verify(
+                signed.as_bytes(),
+                &URL_SAFE_NO_PAD.decode(signature).unwrap(),
+            )
         };
         assert!(verify(signed).is_ok());
         assert!(verify(&format!("{signed}x")).is_err());
-        assert_eq!(FencingKeys::from_pem(&old, &[]).unwrap().published(), &keys.published()[1..]);
+        assert_eq!(
+            FencingKeys::from_pem(&old, &[]).unwrap().published(),
+            &keys.published()[1..]
+        );
     }
 
     /// The key of RFC 7515's example A.3, named by another implementation.
@@ -187,18 +242,34 @@ mod tests {
     fn a_key_is_named_by_its_thumbprint() {
         let x = "f83OJ3D2xF1Bg8vub9tLe1gHMzV76e8Tus9uPHvRVEU";
         let y = "x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0";
-        let point = [vec![4], URL_SAFE_NO_PAD.decode(x).unwrap(), URL_SAFE_NO_PAD.decode(y).unwrap()].concat();
-        assert_eq!(PublicKey::of(&point).unwrap().id, "oKIywvGUpTVTyxMQ3bwIIeQUudfr_CkLMjCE19ECD-U");
+        let point = [
+            vec![4],
+            URL_SAFE_NO_PAD.decode(x).unwrap(),
+            URL_SAFE_NO_PAD.decode(y).unwrap(),
+        ]
+        .concat();
+        assert_eq!(
+            PublicKey::of(&point).unwrap().id,
+            "oKIywvGUpTVTyxMQ3bwIIeQUudfr_CkLMjCE19ECD-U"
+        );
     }
 
     #[test]
     fn what_cannot_sign_or_is_no_key_is_refused() {
         let (private, public) = pair();
-        assert_eq!(FencingKeys::from_pem(&public, &[]).unwrap_err(), (0, FencingKeyError::NotPrivate));
+        assert_eq!(
+            FencingKeys::from_pem(&public, &[]).unwrap_err(),
+            (0, FencingKeyError::NotPrivate)
+        );
         let text = "-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----".to_owned();
         for other in [String::new(), text] {
-            assert_eq!(FencingKeys::from_pem(&private, &[other]).unwrap_err(), (1, FencingKeyError::NoKey));
+            assert_eq!(
+                FencingKeys::from_pem(&private, &[other]).unwrap_err(),
+                (1, FencingKeyError::NoKey)
+            );
         }
-        assert!(!format!("{:?}", FencingKeys::from_pem(&private, &[]).unwrap()).contains("signing"));
+        assert!(
+            !format!("{:?}", FencingKeys::from_pem(&private, &[]).unwrap()).contains("signing")
+        );
     }
 }

@@ -28,14 +28,18 @@ pub(crate) enum Stream {
 }
 
 impl Socket {
-    /// The next connection and its address. Clients of a Unix domain socket have the loopback address.
+    /// The next connection and its address. Clients of a Unix domain socket have the loopback
+    /// address.
     ///
     /// # Cancel safety
     ///
     /// No connection is lost when the future is dropped.
     pub(crate) async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
         match self {
-            Self::Tcp(listener) => listener.accept().await.map(|(stream, address)| (Stream::Tcp(stream), address)),
+            Self::Tcp(listener) => listener
+                .accept()
+                .await
+                .map(|(stream, address)| (Stream::Tcp(stream), address)),
             Self::Unix(listener) => {
                 let (stream, _) = listener.accept().await?;
                 Ok((Stream::Unix(stream), (Ipv4Addr::LOCALHOST, 0).into()))

@@ -1,8 +1,8 @@
-//! Traces for OpenTelemetry: one span for each request of gRPC, JSON or REST, from its arrival to the end of its
-//! answer. It belongs to the client's trace (`traceparent`).
+//! Traces for OpenTelemetry: one span for each request of gRPC, JSON or REST, from its arrival to
+//! the end of its answer. It belongs to the client's trace (`traceparent`).
 //!
-//! The library queues spans up to a limit, and sends them in batches over gRPC. Spans that the collector does not
-//! accept are dropped. Without traces, a request has almost no extra cost.
+//! The library queues spans up to a limit, and sends them in batches over gRPC. Spans that the
+//! collector does not accept are dropped. Without traces, a request has almost no extra cost.
 
 use std::fmt;
 use std::time::Duration;
@@ -34,8 +34,8 @@ pub struct TraceOptions {
     pub service_name: String,
     /// Name of this member in traces.
     pub instance_id: Option<String>,
-    /// Number of new traces per million requests without one. Requests of an existing trace follow their client's
-    /// decision.
+    /// Number of new traces per million requests without one. Requests of an existing trace follow
+    /// their client's decision.
     pub samples_per_million: u32,
 }
 
@@ -47,23 +47,35 @@ pub struct Traces {
 }
 
 impl Traces {
-    /// Starts the tracer, within a runtime. It connects to the collector when it has spans to send, and tries again
-    /// after a failure.
+    /// Starts the tracer, within a runtime. It connects to the collector when it has spans to send,
+    /// and tries again after a failure.
     ///
     /// # Errors
     ///
     /// The address is invalid.
     pub fn start(options: &TraceOptions) -> Result<Self, ExporterBuildError> {
-        let exporter = SpanExporter::builder().with_tonic().with_endpoint(format!("http://{}", options.address));
+        let exporter = SpanExporter::builder()
+            .with_tonic()
+            .with_endpoint(format!("http://{}", options.address));
         let rate = f64::from(options.samples_per_million) / MILLION;
-        let instance = options.instance_id.iter().map(|id| KeyValue::new("service.instance.id", id.clone()));
-        let service = Resource::builder().with_service_name(options.service_name.clone()).with_attributes(instance);
+        let instance = options
+            .instance_id
+            .iter()
+            .map(|id| KeyValue::new("service.instance.id", id.clone()));
+        let service = Resource::builder()
+            .with_service_name(options.service_name.clone())
+            .with_attributes(instance);
         let provider = SdkTracerProvider::builder()
             .with_batch_exporter(exporter.build()?)
-            .with_sampler(Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(rate))))
+            .with_sampler(Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(
+                rate,
+            ))))
             .with_resource(service.build())
             .build();
-        Ok(Self { tracer: provider.tracer("quorate"), provider })
+        Ok(Self {
+            tracer: provider.tracer("quorate"),
+            provider,
+        })
     }
 
     /// Waits a short time for the last spans to be sent.
@@ -82,18 +94,29 @@ impl Traces {
                 let (service, method) = name.split_once('/').unwrap_or((name, ""));
                 let service = KeyValue::new("rpc.service", service.to_owned());
                 let method = KeyValue::new("rpc.method", method.to_owned());
-                (name.to_owned(), vec![KeyValue::new("rpc.system", "grpc"), service, method])
+                (
+                    name.to_owned(),
+                    vec![KeyValue::new("rpc.system", "grpc"), service, method],
+                )
             }
             Protocol::Http if path.starts_with("/v1/") || path.starts_with("/v3") => {
                 let method = request.method().as_str().to_owned();
                 let path = KeyValue::new("url.path", path.to_owned());
-                (method.clone(), vec![KeyValue::new("http.request.method", method), path])
+                (
+                    method.clone(),
+                    vec![KeyValue::new("http.request.method", method), path],
+                )
             }
             // Probes and metrics are too frequent, and their traces have no value.
             Protocol::Http => return None,
         };
-        let parent = TraceContextPropagator::new().extract_with_context(&Context::new(), &Headers(request.headers()));
-        let span = self.tracer.span_builder(name).with_kind(SpanKind::Server).with_attributes(attributes);
+        let parent = TraceContextPropagator::new()
+            .extract_with_context(&Context::new(), &Headers(request.headers()));
+        let span = self
+            .tracer
+            .span_builder(name)
+            .with_kind(SpanKind::Server)
+            .with_attributes(attributes);
         let span = span.start_with_context(&self.tracer, &parent);
         span.is_recording().then(|| RequestSpan(Box::new(span)))
     }
@@ -119,7 +142,10 @@ pub(crate) struct RequestSpan(Box<Span>);
 impl RequestSpan {
     /// Records the status of an HTTP response.
     pub(crate) fn answered(&mut self, status: StatusCode) {
-        self.0.set_attribute(KeyValue::new("http.response.status_code", i64::from(status.as_u16())));
+        self.0.set_attribute(KeyValue::new(
+            "http.response.status_code",
+            i64::from(status.as_u16()),
+        ));
         if status.is_server_error() {
             self.0.set_status(Status::error(""));
         }
@@ -127,9 +153,14 @@ impl RequestSpan {
 
     /// Records the status of a gRPC call, if `headers` or trailers have it.
     pub(crate) fn ended(&mut self, headers: &HeaderMap) {
-        let Some(status) = headers.get(GRPC_STATUS) else { return };
+        let Some(status) = headers.get(GRPC_STATUS) else {
+            return;
+        };
         let code = Code::from_bytes(status.as_bytes());
-        self.0.set_attribute(KeyValue::new("rpc.grpc.status_code", i64::from(code as i32)));
+        self.0.set_attribute(KeyValue::new(
+            "rpc.grpc.status_code",
+            i64::from(code as i32),
+        ));
         // By the conventions for servers, a client's mistake is not an error of the server.
         if matches!(
             code,

@@ -1,4 +1,5 @@
-//! The bytes of gRPC bodies, for the metrics `etcd_network_client_grpc_{received,sent}_bytes_total`.
+//! The bytes of gRPC bodies, for the metrics
+//! `etcd_network_client_grpc_{received,sent}_bytes_total`.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
@@ -17,6 +18,10 @@ impl Traffic {
             "Bytes received from gRPC clients",
             self.received.clone(),
         );
-        registry.register("etcd_network_client_grpc_sent_bytes", "Bytes sent to gRPC clients", self.sent.clone());
+        registry.register(
+            "etcd_network_client_grpc_sent_bytes",
+            "Bytes sent to gRPC clients",
+            self.sent.clone(),
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! The request rate of each user, over all APIs and addresses.
 //!
-//! Only authenticated users count, so that no client can use up the share of another. Memory is bounded: beyond
-//! [`REMEMBERED_MAX`] users, those that could send again at full rate are dropped.
+//! Only authenticated users count, so that no client can use up the share of another. Memory is
+//! bounded: beyond [`REMEMBERED_MAX`] users, those that could send again at full rate are dropped.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -15,7 +15,8 @@ use governor::{Quota, RateLimiter};
 /// Number of users in the rate limiter beyond which idle ones are dropped.
 const REMEMBERED_MAX: usize = 10_000;
 
-type Limiter<C> = RateLimiter<String, DashMapStateStore<String>, C, NoOpMiddleware<<C as Clock>::Instant>>;
+type Limiter<C> =
+    RateLimiter<String, DashMapStateStore<String>, C, NoOpMiddleware<<C as Clock>::Instant>>;
 
 /// The rate limit, if there is one. Cheap to clone; all clones share the counts.
 #[derive(Clone)]
@@ -30,12 +31,20 @@ impl UserRates {
 
 impl<C: Clock> UserRates<C> {
     fn with_clock(rate: Option<NonZeroU32>, clock: C) -> Self {
-        Self(rate.map(|rate| Arc::new(RateLimiter::dashmap_with_clock(Quota::per_second(rate), clock))))
+        Self(rate.map(|rate| {
+            Arc::new(RateLimiter::dashmap_with_clock(
+                Quota::per_second(rate),
+                clock,
+            ))
+        }))
     }
 
-    /// Counts a request of `user`. Returns whether it is within the rate. Anonymous requests are not counted.
+    /// Counts a request of `user`. Returns whether it is within the rate. Anonymous requests are
+    /// not counted.
     pub fn has_one_more(&self, user: &str) -> bool {
-        let Some(limiter) = self.0.as_ref().filter(|_| !user.is_empty()) else { return true };
+        let Some(limiter) = self.0.as_ref().filter(|_| !user.is_empty()) else {
+            return true;
+        };
         if limiter.len() > REMEMBERED_MAX {
             limiter.retain_recent();
         }
@@ -45,7 +54,9 @@ impl<C: Clock> UserRates<C> {
 
 impl<C: Clock> fmt::Debug for UserRates<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("UserRates").field("is_bounded", &self.0.is_some()).finish_non_exhaustive()
+        f.debug_struct("UserRates")
+            .field("is_bounded", &self.0.is_some())
+            .finish_non_exhaustive()
     }
 }
 
@@ -59,7 +70,10 @@ mod tests {
 
     fn two_a_second() -> (UserRates<FakeRelativeClock>, FakeRelativeClock) {
         let clock = FakeRelativeClock::default();
-        (UserRates::with_clock(NonZeroU32::new(2), clock.clone()), clock)
+        (
+            UserRates::with_clock(NonZeroU32::new(2), clock.clone()),
+            clock,
+        )
     }
 
     #[test]
@@ -71,7 +85,11 @@ mod tests {
         clock.advance(Duration::from_millis(500));
         assert_eq!([alice(), alice()], [true, false]);
         clock.advance(Duration::from_secs(10));
-        assert_eq!([alice(), alice(), alice()], [true, true, false], "unused requests do not add up");
+        assert_eq!(
+            [alice(), alice(), alice()],
+            [true, true, false],
+            "unused requests do not add up"
+        );
     }
 
     #[test]

@@ -1,7 +1,8 @@
-//! The versions that the server reports: those of the etcd release whose behaviour it has. Clients choose features by
-//! them.
+//! The versions that the server reports: those of the etcd release whose behaviour it has. Clients
+//! choose features by them.
 //!
-//! kube-apiserver refuses to watch through a server with an unknown version, so this cannot be Quorate's own.
+//! kube-apiserver refuses to watch through a server with an unknown version, so this cannot be
+//! Quorate's own.
 
 /// Version of the server, in Status and `/version`.
 pub const SERVER: &str = "3.6.14";

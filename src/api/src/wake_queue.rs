@@ -1,9 +1,11 @@
 //! A queue for the woken tasks of one user.
 //!
-//! One write can wake tens of thousands of streams and waiting requests. The runtime runs tasks in order, so the tasks of other users would
-//! wait behind all of them. Instead, the runtime gets a few tasks of each user at a time, and the others wait in the queue of their user.
+//! One write can wake tens of thousands of streams and waiting requests. The runtime runs tasks in
+//! order, so the tasks of other users would wait behind all of them. Instead, the runtime gets a
+//! few tasks of each user at a time, and the others wait in the queue of their user.
 //!
-//! A task that is older than [`SCHEDULED_AGE`] also waits for the [scheduler](WakeScheduler), which all users share.
+//! A task that is older than [`SCHEDULED_AGE`] also waits for the [scheduler](WakeScheduler), which
+//! all users share.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -20,7 +22,8 @@ use crate::wake_scheduler::{NextRound, Rank, WakeScheduler};
 /// Maximum number of woken tasks of one user that the runtime has at a time.
 const TURNS_MAX: usize = 16;
 
-/// Age from which a request needs the scheduler. Younger requests are few, so one write cannot wake many of them.
+/// Age from which a request needs the scheduler. Younger requests are few, so one write cannot wake
+/// many of them.
 const SCHEDULED_AGE: Duration = Duration::from_millis(250);
 
 tokio::task_local! {
@@ -43,7 +46,8 @@ struct Line {
     waiting: VecDeque<Arc<Task>>,
 }
 
-/// A task of the runtime, and its place in a queue. The sources of its events get it as their waker.
+/// A task of the runtime, and its place in a queue. The sources of its events get it as their
+/// waker.
 #[derive(Debug)]
 struct Task {
     /// The waker of the runtime.
@@ -70,7 +74,8 @@ struct Turn(Arc<WakeQueue>);
 struct Membership(Arc<Task>);
 
 pin_project! {
-    /// The whole future of a task that can [join](WakeQueue::join) a queue. The runtime always polls it after a wake, so it never keeps a turn.
+    /// The whole future of a task that can [join](WakeQueue::join) a queue. The runtime always
+    /// polls it after a wake, so it never keeps a turn.
     pub(crate) struct Queueable<F> {
         #[pin]
         future: F,
@@ -81,7 +86,11 @@ pin_project! {
 
 impl WakeQueue {
     pub(crate) fn new(scheduler: Arc<WakeScheduler>) -> Self {
-        Self { line: Mutex::default(), scheduler, next_round: NextRound::default() }
+        Self {
+            line: Mutex::default(),
+            scheduler,
+            next_round: NextRound::default(),
+        }
     }
 
     /// Sends the later wakes of the running task through this queue, if the task is [`Queueable`].
@@ -89,7 +98,8 @@ impl WakeQueue {
         self.join_for(SCHEDULED_AGE);
     }
 
-    /// As [`Self::join`], for a task that a woken stream has started. It needs the scheduler at once.
+    /// As [`Self::join`], for a task that a woken stream has started. It needs the scheduler at
+    /// once.
     pub(crate) fn join_for_stream(self: &Arc<Self>) {
         self.join_for(Duration::ZERO);
     }
@@ -98,7 +108,9 @@ impl WakeQueue {
         _ = CURRENT.try_with(|task| {
             let mut place = task.place.lock();
             place.queue = Some(Arc::clone(self));
-            place.scheduled_from.get_or_insert_with(|| Instant::now() + unscheduled);
+            place
+                .scheduled_from
+                .get_or_insert_with(|| Instant::now() + unscheduled);
         });
     }
 
@@ -117,7 +129,9 @@ impl WakeQueue {
             if line.turns == TURNS_MAX {
                 return;
             }
-            let Some(task) = line.waiting.pop_front() else { return };
+            let Some(task) = line.waiting.pop_front() else {
+                return;
+            };
             let mut place = task.place.lock();
             if !place.has_ended {
                 line.turns += 1;
@@ -155,14 +169,24 @@ impl Drop for Turn {
 impl Drop for Membership {
     fn drop(&mut self) {
         // The lock must be free when the turn passes on.
-        let place = std::mem::replace(&mut *self.0.place.lock(), Place { has_ended: true, ..Place::default() });
+        let place = std::mem::replace(
+            &mut *self.0.place.lock(),
+            Place {
+                has_ended: true,
+                ..Place::default()
+            },
+        );
         drop(place);
     }
 }
 
 impl<F> Queueable<F> {
     pub(crate) const fn new(future: F) -> Self {
-        Self { future, membership: None, rank: None }
+        Self {
+            future,
+            membership: None,
+            rank: None,
+        }
     }
 }
 
@@ -171,18 +195,35 @@ impl<F: Future> Future for Queueable<F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        let new = || Membership(Arc::new(Task { waker: context.waker().clone(), place: Mutex::default() }));
+        let new = || {
+            Membership(Arc::new(Task {
+                waker: context.waker().clone(),
+                place: Mutex::default(),
+            }))
+        };
         let Membership(task) = this.membership.get_or_insert_with(new);
         let mut place = task.place.lock();
         let turn = place.turn.take();
         place.is_queued &= turn.is_none();
-        let is_scheduled = place.scheduled_from.is_some_and(|from| from <= Instant::now());
+        let is_scheduled = place
+            .scheduled_from
+            .is_some_and(|from| from <= Instant::now());
         let scheduled = place.queue.as_ref().filter(|_| is_scheduled).cloned();
         drop(place);
         let waker = Waker::from(Arc::clone(task));
-        let poll = || CURRENT.sync_scope(Arc::clone(task), || this.future.poll(&mut Context::from_waker(&waker)));
-        let Some(queue) = scheduled else { return poll() };
-        ready!(queue.scheduler.poll(&queue.next_round, this.rank, &task.waker, poll))
+        let poll = || {
+            CURRENT.sync_scope(Arc::clone(task), || {
+                this.future.poll(&mut Context::from_waker(&waker))
+            })
+        };
+        let Some(queue) = scheduled else {
+            return poll();
+        };
+        ready!(
+            queue
+                .scheduler
+                .poll(&queue.next_round, this.rank, &task.waker, poll)
+        )
     }
 }
 
@@ -198,7 +239,8 @@ mod tests {
 
     const TASKS: usize = 1000;
 
-    /// Starts tasks that wait in `queue` for a change, and then count themselves. Returns when all of them wait.
+    /// Starts tasks that wait in `queue` for a change, and then count themselves. Returns when all
+    /// of them wait.
     async fn waiting(
         queue: &Arc<WakeQueue>,
         change: &watch::Sender<()>,
@@ -206,8 +248,10 @@ mod tests {
     ) -> Vec<JoinHandle<()>> {
         let (started, mut all_started) = mpsc::channel::<()>(1);
         let start = |_| {
-            let (queue, mut change, ran, started) =
-                (Arc::clone(queue), change.subscribe(), Arc::clone(ran), started.clone());
+            let queue = Arc::clone(queue);
+            let mut change = change.subscribe();
+            let ran = Arc::clone(ran);
+            let started = started.clone();
             tokio::spawn(Queueable::new(async move {
                 queue.join();
                 drop(started);
@@ -223,12 +267,16 @@ mod tests {
 
     #[tokio::test]
     async fn another_task_does_not_wait_for_all_woken_tasks_of_a_user() {
-        let (queue, change, ran) = (Arc::default(), watch::Sender::new(()), Arc::default());
+        let queue = Arc::default();
+        let change = watch::Sender::new(());
+        let ran = Arc::default();
         let tasks = waiting(&queue, &change, &ran).await;
         let before = Arc::clone(&ran);
         let other = tokio::spawn(async move {
             change.send_replace(());
-            tokio::spawn(async move { before.load(Ordering::Relaxed) }).await.unwrap()
+            tokio::spawn(async move { before.load(Ordering::Relaxed) })
+                .await
+                .unwrap()
         });
         assert!(other.await.unwrap() <= TURNS_MAX);
         futures::future::try_join_all(tasks).await.unwrap();
@@ -238,14 +286,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_old_tasks_wait_for_the_work_of_other_users() {
         for (age, has_run) in [(Duration::ZERO, true), (SCHEDULED_AGE, false)] {
-            let (scheduler, change) = (Arc::new(WakeScheduler::default()), watch::Sender::new(()));
-            let (queue, ran) = (Arc::new(WakeQueue::new(Arc::clone(&scheduler))), Arc::default());
+            let scheduler = Arc::new(WakeScheduler::default());
+            let change = watch::Sender::new(());
+            let queue = Arc::new(WakeQueue::new(Arc::clone(&scheduler)));
+            let ran = Arc::default();
             let tasks = waiting(&queue, &change, &ran).await;
             tokio::time::advance(age).await;
             scheduler.count(&NextRound::default(), Instant::now(), SLICE);
             change.send_replace(());
             let before = Arc::clone(&ran);
-            assert_eq!(tokio::spawn(async move { before.load(Ordering::Relaxed) > 0 }).await.unwrap(), has_run);
+            assert_eq!(
+                tokio::spawn(async move { before.load(Ordering::Relaxed) > 0 })
+                    .await
+                    .unwrap(),
+                has_run
+            );
             futures::future::try_join_all(tasks).await.unwrap();
             assert_eq!(ran.load(Ordering::Relaxed), TASKS);
         }
@@ -253,11 +308,16 @@ mod tests {
 
     #[tokio::test]
     async fn tasks_that_end_with_a_turn_or_in_the_queue_keep_no_turn() {
-        let (queue, change, ran) = (Arc::default(), watch::Sender::new(()), Arc::default());
+        let queue = Arc::default();
+        let change = watch::Sender::new(());
+        let ran = Arc::default();
         let tasks = waiting(&queue, &change, &ran).await;
         change.send_replace(());
         tasks.iter().step_by(2).for_each(JoinHandle::abort);
         futures::future::join_all(tasks).await;
-        assert_eq!((ran.load(Ordering::Relaxed), queue.line.lock().turns), (TASKS / 2, 0));
+        assert_eq!(
+            (ran.load(Ordering::Relaxed), queue.line.lock().turns),
+            (TASKS / 2, 0)
+        );
     }
 }

@@ -1,9 +1,11 @@
 //! A scheduler for the streams and waiting requests of all tenants.
 //!
-//! One write can wake the tasks of hundreds of tenants. Each tenant has a [pace](crate::Pace), but together they would still occupy the runtime
-//! for seconds. So these tasks run in slices. Between two slices, the runtime serves its sockets and its other tasks. The tenants take turns.
+//! One write can wake the tasks of hundreds of tenants. Each tenant has a [pace](crate::Pace), but
+//! together they would still occupy the runtime for seconds. So these tasks run in slices. Between
+//! two slices, the runtime serves its sockets and its other tasks. The tenants take turns.
 //!
-//! A task can move its work to another thread. The scheduler runs only a few such tasks at a time, so that the runtime keeps its share of the processors.
+//! A task can move its work to another thread. The scheduler runs only a few such tasks at a time,
+//! so that the runtime keeps its share of the processors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,8 +22,9 @@ use tokio::time::{Instant, timeout};
 /// Duration of the work in one slice, for each worker thread.
 pub(crate) const SLICE: Duration = Duration::from_millis(5);
 
-/// Number of tasks that one slice wakes, for each worker thread. A busy worker resumes a task that has yielded after 61 other tasks (tokio's
-/// `event_interval`). So with a higher number, the woken tasks would pile up in the runtime.
+/// Number of tasks that one slice wakes, for each worker thread. A busy worker resumes a task that
+/// has yielded after 61 other tasks (tokio's `event_interval`). So with a higher number, the woken
+/// tasks would pile up in the runtime.
 const WAKES_PER_SLICE: usize = 32;
 
 /// Work of a tenant that counts as one round.
@@ -49,7 +52,8 @@ struct Schedule {
     is_dispatching: bool,
 }
 
-/// The place of a task in the schedule. A tenant has at most one task in each round, and skips rounds after long steps.
+/// The place of a task in the schedule. A tenant has at most one task in each round, and skips
+/// rounds after long steps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
     round: u64,
@@ -78,8 +82,8 @@ impl Schedule {
 }
 
 impl WakeScheduler {
-    /// Runs one step of a task, if the task is next and the slice has time left. Otherwise, the scheduler wakes the task in a later slice.
-    /// The task keeps its `rank` until it runs.
+    /// Runs one step of a task, if the task is next and the slice has time left. Otherwise, the
+    /// scheduler wakes the task in a later slice. The task keeps its `rank` until it runs.
     pub(crate) fn poll<T>(
         self: &Arc<Self>,
         tenant: &NextRound,
@@ -89,11 +93,16 @@ impl WakeScheduler {
     ) -> Poll<T> {
         let begun = Instant::now();
         let mut schedule = self.schedule.lock();
-        let is_next = rank.map_or(schedule.waiting.is_empty(), |rank| !schedule.waiting.contains_key(&rank));
+        let is_next = rank.map_or(schedule.waiting.is_empty(), |rank| {
+            !schedule.waiting.contains_key(&rank)
+        });
         if !is_next || schedule.work >= SLICE || schedule.is_occupied(begun) {
             let rank = *rank.get_or_insert_with(|| {
                 schedule.now.arrival += 1;
-                Rank { round: tenant.take(schedule.now, 1), ..schedule.now }
+                Rank {
+                    round: tenant.take(schedule.now, 1),
+                    ..schedule.now
+                }
             });
             schedule.waiting.insert(rank, waker.clone());
             let was_dispatching = std::mem::replace(&mut schedule.is_dispatching, true);
@@ -103,7 +112,10 @@ impl WakeScheduler {
             }
             return Poll::Pending;
         }
-        schedule.now.round = schedule.now.round.max(rank.take().unwrap_or_default().round);
+        schedule.now.round = schedule
+            .now
+            .round
+            .max(rank.take().unwrap_or_default().round);
         schedule.running.push(begun);
         drop(schedule);
         let output = step();
@@ -119,7 +131,10 @@ impl WakeScheduler {
             schedule.running.swap_remove(at);
         }
         if schedule.is_dispatching {
-            tenant.take(schedule.now, u64::try_from(work.as_micros() / ROUND_WORK.as_micros()).unwrap_or(0));
+            tenant.take(
+                schedule.now,
+                u64::try_from(work.as_micros() / ROUND_WORK.as_micros()).unwrap_or(0),
+            );
             drop(schedule);
             self.step_ended.notify_one();
         }
@@ -143,7 +158,8 @@ impl WakeScheduler {
             }
             drop(schedule);
             woken.into_iter().for_each(|(_, waker)| waker.wake());
-            // The runtime runs the last woken task first. This empty task takes that place, so the others keep their order.
+            // The runtime runs the last woken task first. This empty task takes that place, so the
+            // others keep their order.
             tokio::spawn(async {});
         }
     }
@@ -161,18 +177,24 @@ mod tests {
 
     use super::*;
 
-    /// The order in which tasks of these tenants run, if each needs a whole slice. Each starts another task, which appears as `None`.
+    /// The order in which tasks of these tenants run, if each needs a whole slice. Each starts
+    /// another task, which appears as `None`.
     async fn order_of(tenants: impl IntoIterator<Item = usize>) -> Vec<Option<usize>> {
-        let (scheduler, order) = (Arc::new(WakeScheduler::default()), Arc::new(Mutex::new(Vec::new())));
+        let scheduler = Arc::new(WakeScheduler::default());
+        let order = Arc::new(Mutex::new(Vec::new()));
         let mut rounds = BTreeMap::<_, Arc<NextRound>>::new();
         let tasks = tenants.into_iter().map(|tenant| {
-            let (scheduler, order) = (Arc::clone(&scheduler), Arc::clone(&order));
-            let (round, mut rank) = (Arc::clone(rounds.entry(tenant).or_default()), None);
+            let scheduler = Arc::clone(&scheduler);
+            let order = Arc::clone(&order);
+            let round = Arc::clone(rounds.entry(tenant).or_default());
+            let mut rank = None;
             tokio::spawn(async move {
                 let step = || scheduler.count(&round, Instant::now(), SLICE);
                 poll_fn(|context| scheduler.poll(&round, &mut rank, context.waker(), step)).await;
                 order.lock().push(Some(tenant));
-                tokio::spawn(async move { order.lock().push(None) }).await.unwrap();
+                tokio::spawn(async move { order.lock().push(None) })
+                    .await
+                    .unwrap();
             })
         });
         try_join_all(tasks).await.unwrap();
@@ -182,12 +204,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn other_tasks_run_between_the_slices_of_many_tenants() {
         let order = order_of(0..20).await;
-        assert_eq!(order, (0..20).flat_map(|tenant| [Some(tenant), None]).collect::<Vec<_>>());
+        assert_eq!(
+            order,
+            (0..20)
+                .flat_map(|tenant| [Some(tenant), None])
+                .collect::<Vec<_>>()
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_tenant_does_not_wait_for_all_tasks_of_another_one() {
-        let order: Vec<_> = order_of([0; 20].into_iter().chain([1])).await.into_iter().flatten().collect();
+        let order: Vec<_> = order_of([0; 20].into_iter().chain([1]))
+            .await
+            .into_iter()
+            .flatten()
+            .collect();
         assert_eq!((&order[..3], order.len()), (&[0, 0, 1][..], 21));
     }
 
@@ -195,13 +226,18 @@ mod tests {
     async fn a_worker_thread_runs_the_task_with_the_lowest_rank_first() {
         let order = tokio::spawn(order_of(0..10)).await.unwrap();
         // The last new task runs before the others arrive.
-        assert_eq!(order.into_iter().flatten().take(2).collect::<Vec<_>>(), [9, 0]);
+        assert_eq!(
+            order.into_iter().flatten().take(2).collect::<Vec<_>>(),
+            [9, 0]
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_task_waits_for_running_steps_until_they_are_long() {
-        let (scheduler, begun) = (Arc::new(WakeScheduler::default()), Instant::now());
-        let (round, mut rank) = (NextRound::default(), None);
+        let scheduler = Arc::new(WakeScheduler::default());
+        let begun = Instant::now();
+        let round = NextRound::default();
+        let mut rank = None;
         scheduler.schedule.lock().running = vec![begun; workers() + 1];
         poll_fn(|context| scheduler.poll(&round, &mut rank, context.waker(), || ())).await;
         assert_eq!(begun.elapsed(), LONG_STEP);

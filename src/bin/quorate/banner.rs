@@ -1,4 +1,5 @@
-//! Text that a member prints on a terminal when it is ready: its addresses, and three commands to try.
+//! Text that a member prints on a terminal when it is ready: its addresses, and three commands to
+//! try.
 
 use crate::config::Settings;
 
@@ -6,7 +7,9 @@ use crate::config::Settings;
 pub(crate) fn banner(urls: &[String], settings: &Settings) -> String {
     // Clients cannot connect to 0.0.0.0 or [::], which mean all addresses of the machine.
     let base = urls.first().map_or("", String::as_str);
-    let base = base.replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//[::1]:");
+    let base = base
+        .replace("//0.0.0.0:", "//127.0.0.1:")
+        .replace("//[::]:", "//[::1]:");
     let endpoints = urls.join(", ");
     format!(
         "\

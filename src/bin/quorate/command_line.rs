@@ -1,4 +1,5 @@
-//! The command line of the program: its commands, besides those of clients. Without a command, it runs a member.
+//! The command line of the program: its commands, besides those of clients. Without a command, it
+//! runs a member.
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -9,8 +10,13 @@ use crate::config::ServerFlags;
 use crate::snapshot_command::{ImportTask, SnapshotTask};
 
 /// The output of `--version`. Tools for etcd read the second line.
-static VERSIONS: LazyLock<String> =
-    LazyLock::new(|| format!("{}\netcd Version: {}", env!("CARGO_PKG_VERSION"), api::ETCD_VERSION));
+static VERSIONS: LazyLock<String> = LazyLock::new(|| {
+    format!(
+        "{}\netcd Version: {}",
+        env!("CARGO_PKG_VERSION"),
+        api::ETCD_VERSION
+    )
+});
 
 /// Locks, elections, queues and configuration for services, over the etcd v3 API and plain HTTP.
 #[derive(Debug, Parser)]
@@ -61,8 +67,9 @@ pub(crate) enum Task {
         #[command(subcommand)]
         task: ImportTask,
     },
-    /// Makes a new cluster of one member and its data at the member's next start, after the old cluster has lost its majority for good.
-    /// Like --force-new-cluster, for members that share their flags.
+    /// Makes a new cluster of one member and its data at the member's next start, after the old
+    /// cluster has lost its majority for good. Like --force-new-cluster, for members that share
+    /// their flags.
     Recover {
         /// Name of the member
         #[arg(long, env = "ETCD_NAME", default_value = "default")]

@@ -1,18 +1,20 @@
-//! Flags of a member. They have etcd's names, variables and defaults. `settings.rs` checks them, and makes the settings of the member from them.
+//! Flags of a member. They have etcd's names, variables and defaults. `settings.rs` checks them,
+//! and makes the settings of the member from them.
 //!
-//! If a flag is given twice, the last value counts. A flag overrides its environment variable, and both override the file.
-//! [`crate::config_sources`] reads these three. [`ignored_flags`] has the flags of etcd that this version ignores.
+//! If a flag is given twice, the last value counts. A flag overrides its environment variable, and
+//! both override the file. [`crate::config_sources`] reads these three. [`ignored_flags`] has the
+//! flags of etcd that this version ignores.
 
 mod address;
 mod audit;
 mod auth_flags;
-mod go_flags;
-pub(crate) mod ignored_flags;
 mod certificates;
 mod cluster;
 mod discovery;
 mod environment;
 mod file;
+mod go_flags;
+pub(crate) mod ignored_flags;
 mod port;
 mod secrets;
 mod settings;
@@ -92,7 +94,8 @@ pub(crate) struct ServerFlags {
     /// YAML file of settings, in etcd's format; flags and environment variables override it
     #[arg(long, env = "ETCD_CONFIG_FILE")]
     pub(crate) config_file: Option<PathBuf>,
-    /// URLs to serve clients on: gRPC, JSON, REST, API docs and metrics on one port. Also unix://PATH and, with TLS, unixs://PATH
+    /// URLs to serve clients on: gRPC, JSON, REST, API docs and metrics on one port. Also
+    /// unix://PATH and, with TLS, unixs://PATH
     #[arg(long, help_heading = "Addresses", env = "ETCD_LISTEN_CLIENT_URLS", value_delimiter = ',', action = ArgAction::Set, default_value = "http://localhost:2379")]
     listen_client_urls: Vec<String>,
     /// URLs to serve HTTP without gRPC on; --listen-client-urls then serves only gRPC
@@ -104,10 +107,12 @@ pub(crate) struct ServerFlags {
     /// Client URLs of this member in the member list [default: --listen-client-urls]
     #[arg(long, help_heading = "Addresses", env = "ETCD_ADVERTISE_CLIENT_URLS", value_delimiter = ',', action = ArgAction::Set)]
     advertise_client_urls: Vec<String>,
-    /// URLs to serve other members on. Also unix://PATH and, with TLS, unixs://PATH [default: http://localhost:2380; a single member also starts if this port is in use]
+    /// URLs to serve other members on. Also unix://PATH and, with TLS, unixs://PATH [default:
+    /// http://localhost:2380; a single member also starts if this port is in use]
     #[arg(long, help_heading = "Addresses", env = "ETCD_LISTEN_PEER_URLS", value_delimiter = ',', action = ArgAction::Set)]
     listen_peer_urls: Vec<String>,
-    /// URLs at which the other members reach this one. Without --initial-cluster, the default is --listen-peer-urls
+    /// URLs at which the other members reach this one. Without --initial-cluster, the default is
+    /// --listen-peer-urls
     #[arg(
         long,
         help_heading = "Addresses",
@@ -117,34 +122,63 @@ pub(crate) struct ServerFlags {
         default_value = cluster::DEFAULT_PEER_URL
     )]
     initial_advertise_peer_urls: Vec<String>,
-    /// Members of the cluster as NAME=URL,..., the same list on every member. A new member joins their cluster; if there is none, they create it
-    /// [default: this member alone]
+    /// Members of the cluster as NAME=URL,..., the same list on every member. A new member joins
+    /// their cluster; if there is none, they create it [default: this member alone]
     #[arg(long, help_heading = "Cluster", env = "ETCD_INITIAL_CLUSTER", value_delimiter = ',', action = ArgAction::Set)]
     initial_cluster: Vec<String>,
     #[command(flatten, next_help_heading = "Cluster")]
     discovery: DiscoveryFlags,
     /// Whether a new member may create the cluster
-    #[arg(long, help_heading = "Cluster", env = "ETCD_INITIAL_CLUSTER_STATE", value_enum, default_value = "new")]
+    #[arg(
+        long,
+        help_heading = "Cluster",
+        env = "ETCD_INITIAL_CLUSTER_STATE",
+        value_enum,
+        default_value = "new"
+    )]
     initial_cluster_state: ClusterState,
-    /// Makes a new cluster of this member alone, with its data, after the old cluster has lost its majority for good. Works once, and not while the
-    /// old cluster is alive
+    /// Makes a new cluster of this member alone, with its data, after the old cluster has lost its
+    /// majority for good. Works once, and not while the old cluster is alive
     #[arg(long, help_heading = "Cluster", env = "ETCD_FORCE_NEW_CLUSTER")]
     force_new_cluster: bool,
     /// Name that tells clusters with the same peer URLs apart; the same on every member
-    #[arg(long, help_heading = "Cluster", env = "ETCD_INITIAL_CLUSTER_TOKEN", default_value = "etcd-cluster")]
+    #[arg(
+        long,
+        help_heading = "Cluster",
+        env = "ETCD_INITIAL_CLUSTER_TOKEN",
+        default_value = "etcd-cluster"
+    )]
     initial_cluster_token: String,
     #[command(flatten, next_help_heading = "Cluster")]
     membership: MembershipFlags,
     /// Interval of the leader's heartbeats, in milliseconds
-    #[arg(long, help_heading = "Cluster", env = "ETCD_HEARTBEAT_INTERVAL", default_value_t = 100)]
+    #[arg(
+        long,
+        help_heading = "Cluster",
+        env = "ETCD_HEARTBEAT_INTERVAL",
+        default_value_t = 100
+    )]
     heartbeat_interval: u64,
-    /// Time without a heartbeat until an election, in milliseconds: at least 5 heartbeat intervals, at most 50000
-    #[arg(long, help_heading = "Cluster", env = "ETCD_ELECTION_TIMEOUT", default_value_t = 1000)]
+    /// Time without a heartbeat until an election, in milliseconds: at least 5 heartbeat intervals,
+    /// at most 50000
+    #[arg(
+        long,
+        help_heading = "Cluster",
+        env = "ETCD_ELECTION_TIMEOUT",
+        default_value_t = 1000
+    )]
     election_timeout: u64,
-    /// Log entries after which the store is written to disk and old log files are deleted; 64 MiB of entries have the same effect
-    #[arg(long, help_heading = "Storage", env = "ETCD_SNAPSHOT_COUNT", default_value_t = 100_000)]
+    /// Log entries after which the store is written to disk and old log files are deleted; 64 MiB
+    /// of entries have the same effect
+    #[arg(
+        long,
+        help_heading = "Storage",
+        env = "ETCD_SNAPSHOT_COUNT",
+        default_value_t = 100_000
+    )]
     snapshot_count: u64,
-    /// Log entries kept for members that were away for a short time; a member that misses more receives the whole store
+    /// Log entries kept for members that were away for a short time; a member that misses more
+    /// receives the whole store
     #[arg(
         long,
         help_heading = "Storage",
@@ -155,11 +189,17 @@ pub(crate) struct ServerFlags {
     snapshot_catchup_entries: u64,
     #[command(flatten, next_help_heading = "TLS")]
     tls: TlsFlags,
-    /// File with a secret that all members share; gives peer URLs with https:// TLS without certificate files
+    /// File with a secret that all members share; gives peer URLs with https:// TLS without
+    /// certificate files
     #[arg(long, help_heading = "TLS", env = "QUORATE_CLUSTER_SECRET_FILE")]
     cluster_secret_file: Option<PathBuf>,
     /// Refuses membership changes that could cost the quorum
-    #[arg(long, help_heading = "Cluster", env = "ETCD_STRICT_RECONFIG_CHECK", default_value_t = true)]
+    #[arg(
+        long,
+        help_heading = "Cluster",
+        env = "ETCD_STRICT_RECONFIG_CHECK",
+        default_value_t = true
+    )]
     strict_reconfig_check: bool,
     /// Maximum number of learners
     #[arg(
@@ -171,19 +211,40 @@ pub(crate) struct ServerFlags {
     )]
     max_learners: usize,
     /// Maximum number of operations in a branch of a transaction
-    #[arg(long, help_heading = "Clients", env = "ETCD_MAX_TXN_OPS", default_value_t = 128)]
+    #[arg(
+        long,
+        help_heading = "Clients",
+        env = "ETCD_MAX_TXN_OPS",
+        default_value_t = 128
+    )]
     max_txn_ops: usize,
     /// Maximum size of a write, in bytes
-    #[arg(long, help_heading = "Clients", env = "ETCD_MAX_REQUEST_BYTES", default_value_t = 1_572_864)]
+    #[arg(
+        long,
+        help_heading = "Clients",
+        env = "ETCD_MAX_REQUEST_BYTES",
+        default_value_t = 1_572_864
+    )]
     max_request_bytes: usize,
     #[command(flatten, next_help_heading = "Clients")]
     port: PortFlags,
     /// Automatic compaction: by age, or by number of revisions
-    #[arg(long, help_heading = "Storage", env = "ETCD_AUTO_COMPACTION_MODE", value_enum, default_value = "periodic")]
+    #[arg(
+        long,
+        help_heading = "Storage",
+        env = "ETCD_AUTO_COMPACTION_MODE",
+        value_enum,
+        default_value = "periodic"
+    )]
     auto_compaction_mode: CompactionMode,
-    /// History that automatic compaction keeps: a duration such as 30m, or a number of hours; in mode "revision" a number of revisions. 0 turns it
-    /// off
-    #[arg(long, help_heading = "Storage", env = "ETCD_AUTO_COMPACTION_RETENTION", default_value = "0")]
+    /// History that automatic compaction keeps: a duration such as 30m, or a number of hours; in
+    /// mode "revision" a number of revisions. 0 turns it off
+    #[arg(
+        long,
+        help_heading = "Storage",
+        env = "ETCD_AUTO_COMPACTION_RETENTION",
+        default_value = "0"
+    )]
     auto_compaction_retention: String,
     /// Interval of progress notifications for idle watches, at least 100ms
     #[arg(
@@ -204,11 +265,23 @@ pub(crate) struct ServerFlags {
     audit: AuditFlags,
     #[command(flatten, next_help_heading = "Logs")]
     traces: TraceFlags,
-    /// Least severe log lines to write: debug, info, warn or error; or a filter such as info,watch=debug
-    #[arg(long, help_heading = "Logs", env = "ETCD_LOG_LEVEL", default_value = "info")]
+    /// Least severe log lines to write: debug, info, warn or error; or a filter such as
+    /// info,watch=debug
+    #[arg(
+        long,
+        help_heading = "Logs",
+        env = "ETCD_LOG_LEVEL",
+        default_value = "info"
+    )]
     log_level: String,
     /// Format of log lines
-    #[arg(long, help_heading = "Logs", env = "ETCD_LOG_FORMAT", value_enum, default_value = "console")]
+    #[arg(
+        long,
+        help_heading = "Logs",
+        env = "ETCD_LOG_FORMAT",
+        value_enum,
+        default_value = "console"
+    )]
     log_format: LogFormat,
     /// Destinations of log lines: default (stderr), stderr, stdout, discard, or files to append to
     #[arg(long, help_heading = "Logs", env = "ETCD_LOG_OUTPUTS", value_delimiter = ',', action = ArgAction::Set, default_value = "default")]

@@ -1,4 +1,5 @@
-//! Sources of settings: the command line, the environment and the settings file. If several have a setting, the first in this order wins.
+//! Sources of settings: the command line, the environment and the settings file. If several have a
+//! setting, the first in this order wins.
 
 use std::ffi::OsString;
 
@@ -8,32 +9,44 @@ use clap::error::ErrorKind;
 use clap::{ArgMatches, Command, CommandFactory, FromArgMatches};
 
 use crate::command_line::Cli;
-use crate::config::{self, Variables};
 use crate::config::ignored_flags;
+use crate::config::{self, Variables};
 use crate::invocation;
 
 /// Reads all sources. Returns the combined settings, and the warnings about them.
 ///
 /// # Errors
 ///
-/// A [`clap::Error`] if the arguments are invalid or request help. Else one sentence about the invalid source.
-pub(crate) fn read(arguments: impl IntoIterator<Item = OsString>, variables: &Variables) -> Result<(Cli, Vec<String>)> {
+/// A [`clap::Error`] if the arguments are invalid or request help. Else one sentence about the
+/// invalid source.
+pub(crate) fn read(
+    arguments: impl IntoIterator<Item = OsString>,
+    variables: &Variables,
+) -> Result<(Cli, Vec<String>)> {
     let mut sorted = ignored_flags::sort_arguments(arguments)?;
     let mut matches = parse(&sorted.arguments)?;
     let Some(command_line) = of_server(&matches) else {
         return Ok((Cli::from_arg_matches(&matches)?, sorted.warnings));
     };
     let added = config::of_environment(variables, command_line);
-    sorted.warnings.extend(ignored_flags::check_environment(variables, config::is_known_variable)?);
+    sorted.warnings.extend(ignored_flags::check_environment(
+        variables,
+        config::is_known_variable,
+    )?);
     if !added.is_empty() {
         sorted.arguments.extend(added);
         matches = parse(&sorted.arguments)?;
     }
     let cli = Cli::from_arg_matches(&matches)?;
-    let file = cli.server_flags().and_then(|flags| flags.config_file.as_deref());
-    let (Some(file), Some(said)) = (file, of_server(&matches)) else { return Ok((cli, sorted.warnings)) };
+    let file = cli
+        .server_flags()
+        .and_then(|flags| flags.config_file.as_deref());
+    let (Some(file), Some(said)) = (file, of_server(&matches)) else {
+        return Ok((cli, sorted.warnings));
+    };
     let (arguments, without_effect) = config::with_file(sorted.arguments, said, file)?;
-    let with_file = ignored_flags::sort_arguments(arguments).with_context(|| file.display().to_string())?;
+    let with_file =
+        ignored_flags::sort_arguments(arguments).with_context(|| file.display().to_string())?;
     let matches = without_variables(Cli::command()).try_get_matches_from(with_file.arguments);
     let matches = matches.map_err(|error| anyhow!("{}: {}", file.display(), error.render()))?;
     sorted.warnings.extend(with_file.warnings);
@@ -41,12 +54,16 @@ pub(crate) fn read(arguments: impl IntoIterator<Item = OsString>, variables: &Va
     Ok((Cli::from_arg_matches(&matches)?, sorted.warnings))
 }
 
-/// Parses arguments. clap does not read the environment here, because it would take an empty variable for a value. Only the help shows the variables.
+/// Parses arguments. clap does not read the environment here, because it would take an empty
+/// variable for a value. Only the help shows the variables.
 fn parse(arguments: &[OsString]) -> Result<ArgMatches, clap::Error> {
     let command = invocation::command(arguments.first());
     let parsed = without_variables(command.clone()).try_get_matches_from(arguments);
     parsed.map_err(|error| match error.kind() {
-        ErrorKind::DisplayHelp => command.try_get_matches_from(arguments).err().unwrap_or(error),
+        ErrorKind::DisplayHelp => command
+            .try_get_matches_from(arguments)
+            .err()
+            .unwrap_or(error),
         _ => error,
     })
 }

@@ -1,8 +1,8 @@
-//! Decides by the name and the arguments of the program whether it is a server or a client. Builds the tree of all commands for help, completion and
-//! manual pages.
+//! Decides by the name and the arguments of the program whether it is a server or a client. Builds
+//! the tree of all commands for help, completion and manual pages.
 //!
-//! Under the name `etcdctl`, it is a client. Under any other name, it is a client if the first argument after the flags of clients is a client's
-//! command. A server has no such argument.
+//! Under the name `etcdctl`, it is a client. Under any other name, it is a client if the first
+//! argument after the flags of clients is a client's command. A server has no such argument.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -15,8 +15,13 @@ use ctl::ETCDCTL;
 use crate::command_line::Cli;
 
 /// Output of `--version` after the word `etcd`, if the program is called `etcd`.
-static AS_ETCD: LazyLock<String> =
-    LazyLock::new(|| format!("Version: {}\nquorate {}", api::ETCD_VERSION, env!("CARGO_PKG_VERSION")));
+static AS_ETCD: LazyLock<String> = LazyLock::new(|| {
+    format!(
+        "Version: {}\nquorate {}",
+        api::ETCD_VERSION,
+        env!("CARGO_PKG_VERSION")
+    )
+});
 
 /// Subcommands of `snapshot` that need no server.
 const OFFLINE: [&str; 2] = ["status", "restore"];
@@ -26,13 +31,22 @@ const DATA_DIR: &str = "--data-dir";
 
 /// Returns the arguments for the command line of clients. None if they are for this program.
 pub(crate) fn of_a_client(arguments: impl IntoIterator<Item = OsString>) -> Option<Vec<String>> {
-    let mut arguments: Vec<String> = arguments.into_iter().map(|one| one.to_string_lossy().into_owned()).collect();
-    let is_etcdctl = Path::new(arguments.first()?).file_stem().is_some_and(|name| name == ETCDCTL);
+    let mut arguments: Vec<String> = arguments
+        .into_iter()
+        .map(|one| one.to_string_lossy().into_owned())
+        .collect();
+    let is_etcdctl = Path::new(arguments.first()?)
+        .file_stem()
+        .is_some_and(|name| name == ETCDCTL);
     let name = if is_etcdctl { ETCDCTL } else { "quorate" };
     name.clone_into(&mut arguments[0]);
     let at = ctl::command_at(&arguments);
-    let word = |offset| at.and_then(|at| arguments.get(at + offset)).map_or("", String::as_str);
-    let (command, next) = (word(0), word(1));
+    let word = |offset| {
+        at.and_then(|at| arguments.get(at + offset))
+            .map_or("", String::as_str)
+    };
+    let command = word(0);
+    let next = word(1);
     let is_of_stopped = |word: &String| word.split('=').next() == Some(DATA_DIR);
     let is_offline = command == "snapshot"
         && (OFFLINE.contains(&next)
@@ -42,51 +56,92 @@ pub(crate) fn of_a_client(arguments: impl IntoIterator<Item = OsString>) -> Opti
     (is_client && !is_offline).then_some(arguments)
 }
 
-/// Returns the arguments for the command line of this program. Removes the flags before a client's command, which are about a server. Only the output
-/// format is kept.
+/// Returns the arguments for the command line of this program. Removes the flags before a client's
+/// command, which are about a server. Only the output format is kept.
 pub(crate) fn of_itself(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
-    let texts: Vec<String> = arguments.iter().map(|one| one.to_string_lossy().into_owned()).collect();
-    let Some(at) = ctl::command_at(&texts).filter(|at| ctl::is_command(&texts[*at])) else { return arguments };
-    let format = texts[1..at].iter().enumerate().find_map(|(place, flag)| match flag.split_once('=') {
-        Some(("-w" | "--write-out", format)) => Some(format.to_owned()),
-        None if flag == "-w" || flag == "--write-out" => texts.get(place + 2).cloned(),
-        Some(_) | None => None,
-    });
+    let texts: Vec<String> = arguments
+        .iter()
+        .map(|one| one.to_string_lossy().into_owned())
+        .collect();
+    let Some(at) = ctl::command_at(&texts).filter(|at| ctl::is_command(&texts[*at])) else {
+        return arguments;
+    };
+    let format =
+        texts[1..at]
+            .iter()
+            .enumerate()
+            .find_map(|(place, flag)| match flag.split_once('=') {
+                Some(("-w" | "--write-out", format)) => Some(format.to_owned()),
+                None if flag == "-w" || flag == "--write-out" => texts.get(place + 2).cloned(),
+                Some(_) | None => None,
+            });
     let format = format.map(|format| format!("--write-out={format}").into());
-    arguments[..1].iter().chain(&arguments[at..]).cloned().chain(format).collect()
+    arguments[..1]
+        .iter()
+        .chain(&arguments[at..])
+        .cloned()
+        .chain(format)
+        .collect()
 }
 
-/// Returns all commands of the program under this name, including those of clients. [`ctl`] parses the latter.
+/// Returns all commands of the program under this name, including those of clients. [`ctl`] parses
+/// the latter.
 pub(crate) fn command(name: Option<&OsString>) -> Command {
     let mut client = ctl::commands("quorate").name("quorate").bin_name("quorate");
     client.build();
     let own = Cli::command();
-    let is_new = |command: &&Command| own.find_subcommand(command.get_name()).is_none() && command.get_name() != "help";
+    let is_new = |command: &&Command| {
+        own.find_subcommand(command.get_name()).is_none() && command.get_name() != "help"
+    };
     let added: Vec<Command> = client.get_subcommands().filter(is_new).cloned().collect();
-    let save = client.find_subcommand("snapshot").and_then(|snapshot| snapshot.find_subcommand("save"));
-    let is_flag = |flag: &&Arg| !flag.is_positional() && !["help", "version"].contains(&flag.get_id().as_str());
-    let of_save: Vec<Arg> = save.into_iter().flat_map(Command::get_arguments).filter(is_flag).cloned().collect();
+    let save = client
+        .find_subcommand("snapshot")
+        .and_then(|snapshot| snapshot.find_subcommand("save"));
+    let is_flag = |flag: &&Arg| {
+        !flag.is_positional() && !["help", "version"].contains(&flag.get_id().as_str())
+    };
+    let of_save: Vec<Arg> = save
+        .into_iter()
+        .flat_map(Command::get_arguments)
+        .filter(is_flag)
+        .cloned()
+        .collect();
     let all = own
         .subcommands(added)
-        .mut_subcommand("snapshot", |snapshot| snapshot.mut_subcommand("save", |save| save.args(of_save)));
-    if name.is_some_and(|name| Path::new(name).file_stem().is_some_and(|name| name == "etcd")) {
+        .mut_subcommand("snapshot", |snapshot| {
+            snapshot.mut_subcommand("save", |save| save.args(of_save))
+        });
+    if name.is_some_and(|name| {
+        Path::new(name)
+            .file_stem()
+            .is_some_and(|name| name == "etcd")
+    }) {
         // Other programs search for `etcd Version: ` in the first line.
-        return all.display_name("etcd").version(AS_ETCD.as_str()).long_version(AS_ETCD.as_str());
+        return all
+            .display_name("etcd")
+            .version(AS_ETCD.as_str())
+            .long_version(AS_ETCD.as_str());
     }
     all
 }
 
 /// Prints a script that completes all commands.
 pub(crate) fn print_completion(shell: clap_complete::Shell) -> Result<()> {
-    clap_complete::generate(shell, &mut command(None), "quorate", &mut std::io::stdout().lock());
+    clap_complete::generate(
+        shell,
+        &mut command(None),
+        "quorate",
+        &mut std::io::stdout().lock(),
+    );
     Ok(())
 }
 
 /// Writes a manual page for every command.
 pub(crate) fn write_man_pages(dir: &Path) -> Result<()> {
     std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
-    clap_mangen::generate_to(command(None), dir).with_context(|| format!("cannot write into {}", dir.display()))
+    clap_mangen::generate_to(command(None), dir)
+        .with_context(|| format!("cannot write into {}", dir.display()))
 }
 
 #[cfg(test)]
@@ -99,16 +154,28 @@ mod tests {
 
     #[test]
     fn a_client_is_known_by_name_or_by_command() {
-        assert_eq!(client(&["/usr/bin/etcdctl", "--hex", "get", "k"]), Some("etcdctl --hex get k".to_owned()));
-        assert_eq!(client(&["quorate", "get", "k"]), Some("quorate get k".to_owned()));
-        assert_eq!(client(&["quorate", "snapshot", "save", "f"]), Some("quorate snapshot save f".to_owned()));
+        assert_eq!(
+            client(&["/usr/bin/etcdctl", "--hex", "get", "k"]),
+            Some("etcdctl --hex get k".to_owned())
+        );
+        assert_eq!(
+            client(&["quorate", "get", "k"]),
+            Some("quorate get k".to_owned())
+        );
+        assert_eq!(
+            client(&["quorate", "snapshot", "save", "f"]),
+            Some("quorate snapshot save f".to_owned())
+        );
         for line in [
             "quorate --endpoints a:1,b:1 lock --wait 0s job ./run --name x",
             "quorate --user root:x --ns=pay -o=json list",
             "quorate --discovery-srv example.com --hex -w json get k",
             "quorate -w json snapshot save f",
         ] {
-            assert_eq!(client(&line.split(' ').collect::<Vec<_>>()).as_deref(), Some(line));
+            assert_eq!(
+                client(&line.split(' ').collect::<Vec<_>>()).as_deref(),
+                Some(line)
+            );
         }
         for own in [
             &["quorate"][..],
@@ -125,24 +192,49 @@ mod tests {
         ] {
             assert_eq!(client(own), None, "{own:?}");
         }
-        assert_eq!(client(&["quorate", "completion", "bash"]), None, "which completes all");
-        assert_eq!(client(&["quorate", "compact", "5"]), Some("quorate compact 5".to_owned()));
+        assert_eq!(
+            client(&["quorate", "completion", "bash"]),
+            None,
+            "which completes all"
+        );
+        assert_eq!(
+            client(&["quorate", "compact", "5"]),
+            Some("quorate compact 5".to_owned())
+        );
         assert!(client(&["etcdctl", "put", "snapshot", "status"]).is_some());
     }
 
     #[test]
     fn etcdctl_looks_into_snapshots_and_restores_them() {
         for (called, own) in [
-            ("etcdctl snapshot status f -w json", "etcdctl snapshot status f -w json"),
-            ("etcdctl --endpoints a -w table snapshot status f", "etcdctl snapshot status f --write-out=table"),
-            ("etcdctl --write-out=json snapshot restore f", "etcdctl snapshot restore f --write-out=json"),
-            ("quorate -w json snapshot status f", "quorate snapshot status f --write-out=json"),
+            (
+                "etcdctl snapshot status f -w json",
+                "etcdctl snapshot status f -w json",
+            ),
+            (
+                "etcdctl --endpoints a -w table snapshot status f",
+                "etcdctl snapshot status f --write-out=table",
+            ),
+            (
+                "etcdctl --write-out=json snapshot restore f",
+                "etcdctl snapshot restore f --write-out=json",
+            ),
+            (
+                "quorate -w json snapshot status f",
+                "quorate snapshot status f --write-out=json",
+            ),
             ("quorate --name snapshot", "quorate --name snapshot"),
-            ("quorate --max-request-bytes 9 server", "quorate --max-request-bytes 9 server"),
+            (
+                "quorate --max-request-bytes 9 server",
+                "quorate --max-request-bytes 9 server",
+            ),
         ] {
             let called = || called.split(' ').map(OsString::from);
             assert_eq!(of_a_client(called()), None);
-            assert_eq!(of_itself(called()).join(std::ffi::OsStr::new(" ")), OsString::from(own));
+            assert_eq!(
+                of_itself(called()).join(std::ffi::OsStr::new(" ")),
+                OsString::from(own)
+            );
         }
     }
 
@@ -150,8 +242,14 @@ mod tests {
     fn as_etcd_the_first_line_is_that_of_etcd() {
         for flag in ["--version", "-V"] {
             let name = OsString::from("/usr/bin/etcd");
-            let shown = command(Some(&name)).try_get_matches_from(["etcd", flag]).unwrap_err().to_string();
-            assert!(shown.starts_with(&format!("etcd Version: {}\n", api::ETCD_VERSION)), "{shown}");
+            let shown = command(Some(&name))
+                .try_get_matches_from(["etcd", flag])
+                .unwrap_err()
+                .to_string();
+            assert!(
+                shown.starts_with(&format!("etcd Version: {}\n", api::ETCD_VERSION)),
+                "{shown}"
+            );
         }
     }
 
@@ -161,9 +259,17 @@ mod tests {
         all.build();
         let names: Vec<_> = all.get_subcommands().map(Command::get_name).collect();
         for name in ["server", "wal", "snapshot", "get", "lock", "member", "man"] {
-            assert_eq!(names.iter().filter(|known| **known == name).count(), 1, "{name} in {names:?}");
+            assert_eq!(
+                names.iter().filter(|known| **known == name).count(),
+                1,
+                "{name} in {names:?}"
+            );
         }
         let snapshot = all.find_subcommand("snapshot").unwrap();
-        assert!(["status", "restore", "save"].iter().all(|name| snapshot.find_subcommand(name).is_some()));
+        assert!(
+            ["status", "restore", "save"]
+                .iter()
+                .all(|name| snapshot.find_subcommand(name).is_some())
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Entry point of the program. Passes the commands of clients to [`ctl`]. Else reads the settings, and runs a member or a command on local files.
+//! Entry point of the program. Passes the commands of clients to [`ctl`]. Else reads the settings,
+//! and runs a member or a command on local files.
 
 mod banner;
 mod command_line;
@@ -24,22 +25,37 @@ use crate::config::Settings;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    if std::env::args_os().next().is_some_and(|name| name == schema::CHILD_NAME) {
-        return if schema::serve_parent().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    if std::env::args_os()
+        .next()
+        .is_some_and(|name| name == schema::CHILD_NAME)
+    {
+        return if schema::serve_parent().is_ok() {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        };
     }
     if let Some(arguments) = invocation::of_a_client(std::env::args_os()) {
         return ctl::main(arguments);
     }
-    // This does not apply to clients: `lock` and `watch` run commands, which would inherit the umask.
+    // This does not apply to clients: `lock` and `watch` run commands, which would inherit the
+    // umask.
     match run(process_setup::keep_files_private()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => match error.downcast::<clap::Error>() {
             Ok(error) => error.exit(),
             Err(error) => {
                 eprintln!("quorate: {}", sentence(&error));
-                // As in etcd, a removed member exits with success, so that service managers do not start it again. They restart a member that failed.
-                let is_for_good = error.downcast_ref::<node::Failure>().is_some_and(node::Failure::is_for_good);
-                if is_for_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+                // As in etcd, a removed member exits with success, so that service managers do not
+                // start it again. They restart a member that failed.
+                let is_for_good = error
+                    .downcast_ref::<node::Failure>()
+                    .is_some_and(node::Failure::is_for_good);
+                if is_for_good {
+                    ExitCode::SUCCESS
+                } else {
+                    ExitCode::FAILURE
+                }
             }
         },
     }
@@ -59,7 +75,9 @@ fn sentence(error: &anyhow::Error) -> String {
 fn run(usual: Mode) -> Result<()> {
     let (cli, warnings) = parse()?;
     match cli.task {
-        Some(Task::Wal { task: WalTask::Dump { dir } }) => dump(&dir),
+        Some(Task::Wal {
+            task: WalTask::Dump { dir },
+        }) => dump(&dir),
         Some(Task::Snapshot { task }) => snapshot_command::run(&task),
         Some(Task::Import { task }) => snapshot_command::import(&task),
         Some(Task::Recover { name, data_dir }) => {
@@ -75,13 +93,21 @@ fn run(usual: Mode) -> Result<()> {
     }
 }
 
-/// Reads the settings from the command line, the environment and the file. Also returns warnings about them.
+/// Reads the settings from the command line, the environment and the file. Also returns warnings
+/// about them.
 fn parse() -> Result<(Cli, Vec<String>)> {
-    config_sources::read(invocation::of_itself(std::env::args_os()), &config::variables(std::env::vars_os())?)
+    config_sources::read(
+        invocation::of_itself(std::env::args_os()),
+        &config::variables(std::env::vars_os())?,
+    )
 }
 
 fn serve(settings: &Settings, warnings: Vec<String>) -> Result<()> {
-    let level = telemetry::start(&settings.log_level, settings.log_format, &settings.log_outputs)?;
+    let level = telemetry::start(
+        &settings.log_level,
+        settings.log_format,
+        &settings.log_outputs,
+    )?;
     for warning in warnings.iter().chain(&settings.warnings) {
         tracing::warn!("{warning}");
     }
@@ -89,25 +115,31 @@ fn serve(settings: &Settings, warnings: Vec<String>) -> Result<()> {
     runtime::serve(settings, || reload(&level))
 }
 
-/// Reads the settings again, and applies the log level, which is the only one that can change while a member runs. TLS files do not need this: the
-/// member checks them before each handshake.
+/// Reads the settings again, and applies the log level, which is the only one that can change while
+/// a member runs. TLS files do not need this: the member checks them before each handshake.
 fn reload(level: &telemetry::Level) {
     let reread = parse().and_then(|(cli, _)| {
-        let flags = cli.server_flags().context("the arguments do not run a member")?;
+        let flags = cli
+            .server_flags()
+            .context("the arguments do not run a member")?;
         level.set(&flags.settings()?.log_level)
     });
     match reread {
         Ok(()) => {
-            tracing::info!("settings reloaded; the log level applies now, all others after a restart")
+            tracing::info!(
+                "settings reloaded; the log level applies now, all others after a restart"
+            )
         }
         Err(error) => tracing::warn!(error = sentence(&error), "cannot reload the settings"),
     }
 }
 
-/// Marks a data directory, so that its member makes a new cluster of itself alone at its next start.
+/// Marks a data directory, so that its member makes a new cluster of itself alone at its next
+/// start.
 fn recover(data_dir: &Path) -> Result<()> {
     node::ask_to_recover(data_dir)?;
-    let (mut out, data_dir) = (std::io::stdout().lock(), data_dir.display());
+    let mut out = std::io::stdout().lock();
+    let data_dir = data_dir.display();
     writeln!(
         out,
         "the member in {data_dir} will make a new cluster at its next start, unless the old cluster is alive"
@@ -115,7 +147,8 @@ fn recover(data_dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Prints the records of a write-ahead log up to the first damaged one. The error has the position of the damage.
+/// Prints the records of a write-ahead log up to the first damaged one. The error has the position
+/// of the damage.
 fn dump(dir: &Path) -> Result<()> {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     let dumped = wal::dump(&wal::RealFs, dir, &mut out);

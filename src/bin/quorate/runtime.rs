@@ -1,4 +1,5 @@
-//! Runs one member: binds the sockets, starts the member, serves clients, and stops in the reverse order. A signal can end each of these steps.
+//! Runs one member: binds the sockets, starts the member, serves clients, and stops in the reverse
+//! order. A signal can end each of these steps.
 
 use std::io::IsTerminal;
 use std::net::SocketAddr;
@@ -19,20 +20,22 @@ use crate::config::{Place, Settings, flag_of};
 /// Maximum number of connections that wait in the kernel to be accepted.
 const BACKLOG: u32 = 1024;
 
-/// Maximum number of threads for blocking work, such as long reads and flushes. This is enough to keep a disk busy. Each thread also needs memory of
-/// its own in the allocator.
+/// Maximum number of threads for blocking work, such as long reads and flushes. This is enough to
+/// keep a disk busy. Each thread also needs memory of its own in the allocator.
 const BLOCKING_THREADS_MAX: usize = 16;
 
 /// Environment variable from which tokio reads the number of its worker threads.
 const WORKERS: &str = "TOKIO_WORKER_THREADS";
 
-/// Maximum time for the rest of a start after a signal to stop. The remaining time up to [`STOP_MAX`] is for stopping.
+/// Maximum time for the rest of a start after a signal to stop. The remaining time up to
+/// [`STOP_MAX`] is for stopping.
 const START_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum time that clients wait until the member is ready.
 const READY_MAX: Duration = Duration::from_secs(2);
 
-/// Maximum duration of a stop, so that a supervisor that sends SIGTERM need not send SIGKILL after five seconds.
+/// Maximum duration of a stop, so that a supervisor that sends SIGTERM need not send SIGKILL after
+/// five seconds.
 const STOP_MAX: Duration = Duration::from_millis(4500);
 
 /// Runs a member until a signal or a fault stops it.
@@ -56,8 +59,9 @@ pub(crate) fn serve(settings: &Settings, reload: impl Fn()) -> Result<()> {
     result
 }
 
-/// Returns the number of worker threads: half the cores. The others are for the log writer, flushes and the kernel's network code. Measurements in
-/// `bench/README.md` show that fewer, busier workers are faster.
+/// Returns the number of worker threads: half the cores. The others are for the log writer, flushes
+/// and the kernel's network code. Measurements in `bench/README.md` show that fewer, busier workers
+/// are faster.
 fn workers() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))
 }
@@ -66,17 +70,28 @@ async fn run(settings: &Settings, reload: impl Fn()) -> Result<()> {
     let mut signals = Signals::catch()?;
     let (bound, urls): (Vec<_>, Vec<_>) = bind(settings)?.into_iter().unzip();
     let audit = settings.audit.clone().map(open_audit).transpose()?;
-    let traces = settings.traces.as_ref().map(Traces::start).transpose().context("--distributed-tracing-address")?;
+    let traces = settings
+        .traces
+        .as_ref()
+        .map(Traces::start)
+        .transpose()
+        .context("--distributed-tracing-address")?;
     let reload = || {
         reload();
         audit.iter().for_each(Audit::reopen);
     };
     let tls = settings.client_tls.clone().map(Acceptor::new).transpose()?;
     let (stop, stopping) = latest::channel(false);
-    let Some(mut node) = start(settings, &mut signals, &reload).await? else { return Ok(()) };
-    let sockets = bound.into_iter().map(Bound::listen).collect::<Result<Vec<_>>>()?;
+    let Some(mut node) = start(settings, &mut signals, &reload).await? else {
+        return Ok(());
+    };
+    let sockets = bound
+        .into_iter()
+        .map(Bound::listen)
+        .collect::<Result<Vec<_>>>()?;
     let is_ready = tokio::select! {
-        // Clients that connect in this time wait. If there is no quorum after it, the member serves the requests that need none.
+        // Clients that connect in this time wait. If there is no quorum after it, the member serves
+        // the requests that need none.
         ready = tokio::time::timeout(READY_MAX, node.ready()) => ready.is_ok(),
         name = signals.stop(&reload) => {
             tracing::info!(signal = name, "stopping");
@@ -84,13 +99,23 @@ async fn run(settings: &Settings, reload: impl Fn()) -> Result<()> {
         }
     };
     if settings.api.access_tokens.is_some() && !node.handle().auth().is_enabled() {
-        tracing::warn!("--jwt-issuers has no effect until authentication is on: `etcdctl auth enable`");
+        tracing::warn!(
+            "--jwt-issuers has no effect until authentication is on: `etcdctl auth enable`"
+        );
     }
-    let options = api::Options { audit: audit.clone(), traces: traces.clone(), ..settings.api.clone() };
+    let options = api::Options {
+        audit: audit.clone(),
+        traces: traces.clone(),
+        ..settings.api.clone()
+    };
     let server = api::Server::new(node.handle(), options, rest::router);
     let mut serving = tokio::task::JoinSet::new();
     for (listen, listener) in settings.listen.iter().zip(sockets) {
-        let port = Port { listener, tls: tls.clone().filter(|_| listen.is_tls), apis: listen.apis };
+        let port = Port {
+            listener,
+            tls: tls.clone().filter(|_| listen.is_tls),
+            apis: listen.apis,
+        };
         serving.spawn(server.clone().run_at(port, stopping.clone()));
     }
     if std::io::stdout().is_terminal() {
@@ -105,7 +130,10 @@ async fn run(settings: &Settings, reload: impl Fn()) -> Result<()> {
         ready.await;
         node::forget_former_data(&settings.node.data_dir);
         tracing::info!(%urls, "ready to serve client requests");
-        notify_systemd(&[NotifyState::Ready, NotifyState::Status(&format!("serves {urls}"))]);
+        notify_systemd(&[
+            NotifyState::Ready,
+            NotifyState::Status(&format!("serves {urls}")),
+        ]);
         std::future::pending().await
     };
     let ended = tokio::select! {
@@ -129,8 +157,12 @@ async fn run(settings: &Settings, reload: impl Fn()) -> Result<()> {
         stopped
     });
     match drained.await {
-        Ok(stopped) => ended.map_err(anyhow::Error::from).and(stopped.map_err(anyhow::Error::from)),
-        Err(_) => ended.map_err(anyhow::Error::from).context("the member did not stop in time"),
+        Ok(stopped) => ended
+            .map_err(anyhow::Error::from)
+            .and(stopped.map_err(anyhow::Error::from)),
+        Err(_) => ended
+            .map_err(anyhow::Error::from)
+            .context("the member did not stop in time"),
     }
 }
 
@@ -141,8 +173,13 @@ fn notify_systemd(state: &[NotifyState<'_>]) {
     }
 }
 
-/// Starts the member. Returns none after a signal to stop. A start may take long, because it replays the log, or waits for disk space.
-async fn start(settings: &Settings, signals: &mut Signals, reload: impl Fn()) -> Result<Option<Node>> {
+/// Starts the member. Returns none after a signal to stop. A start may take long, because it
+/// replays the log, or waits for disk space.
+async fn start(
+    settings: &Settings,
+    signals: &mut Signals,
+    reload: impl Fn(),
+) -> Result<Option<Node>> {
     if let Some(certificate) = &settings.cluster_certificate {
         certificate.issue().context("--cluster-secret-file")?;
     }
@@ -160,19 +197,23 @@ async fn start(settings: &Settings, signals: &mut Signals, reload: impl Fn()) ->
     Ok(None)
 }
 
-/// Stops a member that does not serve clients yet. The time may be too short to write its replayed state to disk.
+/// Stops a member that does not serve clients yet. The time may be too short to write its replayed
+/// state to disk.
 async fn stop_unserved(node: Node, within: Duration) -> Result<()> {
     match tokio::time::timeout(within, node.stop()).await {
         Ok(stopped) => Ok(stopped?),
         // Nothing is lost: as after a crash, the next start reads the data from disk.
         Err(_) => {
-            tracing::warn!("stopped before the store was written to disk: the next start replays the log");
+            tracing::warn!(
+                "stopped before the store was written to disk: the next start replays the log"
+            );
             Ok(())
         }
     }
 }
 
-/// A bound socket. Until the member has a cluster, a TCP socket does not listen, so clients are refused and can try another member.
+/// A bound socket. Until the member has a cluster, a TCP socket does not listen, so clients are
+/// refused and can try another member.
 enum Bound {
     Tcp(TcpSocket),
     Unix(UnixListener),
@@ -181,13 +222,18 @@ enum Bound {
 impl Bound {
     fn listen(self) -> Result<Socket> {
         Ok(match self {
-            Self::Tcp(socket) => Socket::Tcp(socket.listen(BACKLOG).context("--listen-client-urls: cannot listen")?),
+            Self::Tcp(socket) => Socket::Tcp(
+                socket
+                    .listen(BACKLOG)
+                    .context("--listen-client-urls: cannot listen")?,
+            ),
             Self::Unix(listener) => Socket::Unix(listener),
         })
     }
 }
 
-/// Binds all addresses before the store is opened, so that a port in use is an error without side effects. Returns each socket with its URL.
+/// Binds all addresses before the store is opened, so that a port in use is an error without side
+/// effects. Returns each socket with its URL.
 fn bind(settings: &Settings) -> Result<Vec<(Bound, String)>> {
     let bound = settings.listen.iter().map(|listen| {
         let (socket, place) = match &listen.place {
@@ -200,14 +246,26 @@ fn bind(settings: &Settings) -> Result<Vec<(Bound, String)>> {
         };
         Ok((socket, listen.url(&place)))
     });
-    let named = bound.zip(&settings.listen).map(|(bound, listen): (std::io::Result<_>, _)| {
-        bound.with_context(|| format!("{}: cannot listen on {}", flag_of(listen.apis), listen.place))
-    });
+    let named = bound
+        .zip(&settings.listen)
+        .map(|(bound, listen): (std::io::Result<_>, _)| {
+            bound.with_context(|| {
+                format!(
+                    "{}: cannot listen on {}",
+                    flag_of(listen.apis),
+                    listen.place
+                )
+            })
+        });
     named.collect()
 }
 
 fn bind_address(address: SocketAddr) -> std::io::Result<TcpSocket> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        TcpSocket::new_v6()?
+    };
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     Ok(socket)
@@ -221,7 +279,8 @@ fn open_audit((place, scope): (AuditPlace, AuditScope)) -> Result<Audit> {
     Audit::open(place, scope).with_context(|| format!("--audit-log: cannot write {name}"))
 }
 
-/// Signals of a member. The handlers are installed before the start, so that a signal is not lost and does not end the process during the start.
+/// Signals of a member. The handlers are installed before the start, so that a signal is not lost
+/// and does not end the process during the start.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -237,7 +296,8 @@ impl Signals {
         })
     }
 
-    /// Waits for a signal to stop, and returns its name. Until then, reloads the settings on each SIGHUP.
+    /// Waits for a signal to stop, and returns its name. Until then, reloads the settings on each
+    /// SIGHUP.
     async fn stop(&mut self, reload: impl Fn()) -> &'static str {
         loop {
             tokio::select! {

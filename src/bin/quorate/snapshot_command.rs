@@ -1,4 +1,5 @@
-//! Commands `snapshot` and `import`: work on snapshots and data directories without a running member. The flags are those of etcdutl.
+//! Commands `snapshot` and `import`: work on snapshots and data directories without a running
+//! member. The flags are those of etcdutl.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -18,19 +19,26 @@ pub(crate) enum SnapshotTask {
         /// Snapshot file.
         file: PathBuf,
         /// Output format.
-        #[arg(short = 'w', long, env = "ETCDCTL_WRITE_OUT", value_enum, default_value = "simple")]
+        #[arg(
+            short = 'w',
+            long,
+            env = "ETCDCTL_WRITE_OUT",
+            value_enum,
+            default_value = "simple"
+        )]
         write_out: Format,
     },
     /// Saves all data of a member to a file: of a running one, or with --data-dir of a stopped one.
     Save {
-        /// Data directory of a stopped member. The snapshot then also has writes that were perhaps never committed
+        /// Data directory of a stopped member. The snapshot then also has writes that were perhaps
+        /// never committed
         #[arg(long)]
         data_dir: Option<PathBuf>,
         /// File to write
         file: PathBuf,
     },
-    /// Creates the data directory of a member of a new cluster from a snapshot. Restore every member from the same file, each with its own
-    /// --name, then start them with the same flags.
+    /// Creates the data directory of a member of a new cluster from a snapshot. Restore every
+    /// member from the same file, each with its own --name, then start them with the same flags.
     Restore(RestoreFlags),
 }
 
@@ -68,8 +76,9 @@ pub(crate) struct RestoreFlags {
     /// Name of the new cluster, different from that of the old one
     #[arg(long, default_value = "etcd-cluster")]
     initial_cluster_token: String,
-    /// Number to add to the revision. The sum must be above every revision and fencing token that clients have seen, also after an earlier restore of
-    /// this snapshot. Older revisions count as compacted. 0: unchanged [default: 1000000000; 0 for an import]
+    /// Number to add to the revision. The sum must be above every revision and fencing token that
+    /// clients have seen, also after an earlier restore of this snapshot. Older revisions count as
+    /// compacted. 0: unchanged [default: 1000000000; 0 for an import]
     #[arg(long)]
     bump_revision: Option<u64>,
     /// Accepted for etcdctl; --bump-revision includes it
@@ -84,21 +93,35 @@ pub(crate) struct RestoreFlags {
 }
 
 impl RestoreFlags {
-    /// Returns the settings of a restore. `usual` is the increase of the revision if the flag is not set.
+    /// Returns the settings of a restore. `usual` is the increase of the revision if the flag is
+    /// not set.
     fn config(&self, usual: RevisionBump) -> Result<RestoreConfig> {
         let bump = self.bump_revision.map_or(usual, RevisionBump);
-        ensure!(bump.0 > 0 || !self.mark_compacted, "--mark-compacted needs a --bump-revision above 0");
-        ensure!(!self.name.is_empty() && !self.name.contains(['=', ',']), "--name must be set and hold no '=' or ','");
+        ensure!(
+            bump.0 > 0 || !self.mark_compacted,
+            "--mark-compacted needs a --bump-revision above 0"
+        );
+        ensure!(
+            !self.name.is_empty() && !self.name.contains(['=', ',']),
+            "--name must be set and hold no '=' or ','"
+        );
         let members = if self.initial_cluster.is_empty() {
             [(self.name.clone(), self.initial_advertise_peer_urls.clone())].into()
         } else {
             parse_members(&self.initial_cluster)?
         };
-        for url in members.values().flatten().chain(&self.initial_advertise_peer_urls) {
+        for url in members
+            .values()
+            .flatten()
+            .chain(&self.initial_advertise_peer_urls)
+        {
             is_peer_url_secured(url)?;
         }
         Ok(RestoreConfig {
-            data_dir: self.data_dir.clone().unwrap_or_else(|| format!("{}.quorate", self.name).into()),
+            data_dir: self
+                .data_dir
+                .clone()
+                .unwrap_or_else(|| format!("{}.quorate", self.name).into()),
             wal_dir: self.wal_dir.clone(),
             name: self.name.clone(),
             peer_urls: self.initial_advertise_peer_urls.clone(),
@@ -122,7 +145,8 @@ pub(crate) fn run(task: &SnapshotTask) -> Result<()> {
         SnapshotTask::Status { file, write_out } => print_status(&node::inspect(file)?, *write_out),
         SnapshotTask::Save { data_dir, file } => {
             let data_dir = data_dir.as_deref();
-            let data_dir = data_dir.context("--data-dir is missing: the data directory of a stopped member")?;
+            let data_dir = data_dir
+                .context("--data-dir is missing: the data directory of a stopped member")?;
             print_status(&node::save_stopped(data_dir, file)?, Format::Simple)
         }
         SnapshotTask::Restore(flags) => restore(&flags.file, &flags.config(RevisionBump::USUAL)?),
@@ -130,7 +154,14 @@ pub(crate) fn run(task: &SnapshotTask) -> Result<()> {
 }
 
 fn print_status(status: &BackupStatus, format: Format) -> Result<()> {
-    let BackupStatus { checksum, revision, compact_revision, keys, bytes, .. } = status;
+    let BackupStatus {
+        checksum,
+        revision,
+        compact_revision,
+        keys,
+        bytes,
+        ..
+    } = status;
     let hash: String = checksum.iter().map(|byte| format!("{byte:02x}")).collect();
     let [first, second, third, fourth, ..] = *checksum;
     let number = u32::from_be_bytes([first, second, third, fourth]);
@@ -145,7 +176,12 @@ fn print_status(status: &BackupStatus, format: Format) -> Result<()> {
         }
         Format::Table => ctl::table(
             vec!["hash", "revision", "total keys", "total size"],
-            vec![hash[..8].to_owned(), revision.to_string(), keys.to_string(), format!("{bytes} B")],
+            vec![
+                hash[..8].to_owned(),
+                revision.to_string(),
+                keys.to_string(),
+                format!("{bytes} B"),
+            ],
         ),
     };
     Ok(std::io::stdout().lock().write_all(text.as_bytes())?)
@@ -153,10 +189,16 @@ fn print_status(status: &BackupStatus, format: Format) -> Result<()> {
 
 fn restore(file: &Path, config: &RestoreConfig) -> Result<()> {
     let status = node::restore(file, config)?;
-    let (name, data_dir) = (&config.name, config.data_dir.display());
-    let revision =
-        status.revision.get() + config.bump.map_or(0, |RevisionBump(by)| i64::try_from(by).unwrap_or(i64::MAX));
-    writeln!(std::io::stdout().lock(), "restored {name} at revision {revision} into {data_dir}")?;
+    let name = &config.name;
+    let data_dir = config.data_dir.display();
+    let revision = status.revision.get()
+        + config
+            .bump
+            .map_or(0, |RevisionBump(by)| i64::try_from(by).unwrap_or(i64::MAX));
+    writeln!(
+        std::io::stdout().lock(),
+        "restored {name} at revision {revision} into {data_dir}"
+    )?;
     if config.bump.is_some() {
         eprintln!(
             "If clients have seen a higher revision, for example after an earlier restore, restore again with a larger --bump-revision"
@@ -168,7 +210,8 @@ fn restore(file: &Path, config: &RestoreConfig) -> Result<()> {
 /// Sources of a new data directory.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ImportTask {
-    /// Imports a snapshot of etcd, or a copy of its file `member/snap/db`: keys with their revisions, leases, users and roles.
+    /// Imports a snapshot of etcd, or a copy of its file `member/snap/db`: keys with their
+    /// revisions, leases, users and roles.
     EtcdSnapshot(RestoreFlags),
 }
 
@@ -181,7 +224,8 @@ pub(crate) fn import(task: &ImportTask) -> Result<()> {
     let ImportTask::EtcdSnapshot(flags) = task;
     let config = flags.config(RevisionBump(0))?;
     let imported = node::import_etcd(&flags.file, &config)?;
-    let (name, data_dir) = (&config.name, config.data_dir.display());
+    let name = &config.name;
+    let data_dir = config.data_dir.display();
     let mut out = std::io::stdout().lock();
     writeln!(
         out,
@@ -189,8 +233,13 @@ pub(crate) fn import(task: &ImportTask) -> Result<()> {
         imported.keys, imported.leases, imported.revision
     )?;
     if imported.users > 0 || imported.roles > 0 {
-        let (users, roles) = (imported.users, imported.roles);
-        let enforced = if imported.is_auth_enabled { "auth is on" } else { "auth is off, as it was" };
+        let users = imported.users;
+        let roles = imported.roles;
+        let enforced = if imported.is_auth_enabled {
+            "auth is on"
+        } else {
+            "auth is off, as it was"
+        };
         writeln!(out, "with {users} users and {roles} roles; {enforced}")?;
     }
     Ok(())

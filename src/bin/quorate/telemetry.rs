@@ -15,10 +15,10 @@ use tracing_subscriber::registry::LookupSpan;
 
 use crate::config::LogFormat;
 
-/// Filter for libraries whose log lines help only their own developers. openraft logs a warning for each call that a member does not answer. It logs
-/// an error if two members change the membership at once, although one of them only has to retry, and if a call arrives while the member stops.
-const QUIET: &str =
-    "openraft=error,openraft::raft::api::management=off,openraft::raft::raft_inner=off,fjall=warn,lsm_tree=warn";
+/// Filter for libraries whose log lines help only their own developers. openraft logs a warning for
+/// each call that a member does not answer. It logs an error if two members change the membership
+/// at once, although one of them only has to retry, and if a call arrives while the member stops.
+const QUIET: &str = "openraft=error,openraft::raft::api::management=off,openraft::raft::raft_inner=off,fjall=warn,lsm_tree=warn";
 
 /// Handle to change the log level while the program runs.
 pub(crate) struct Level(Box<dyn Fn(EnvFilter) -> Result<()> + Send + Sync>);
@@ -34,8 +34,8 @@ impl Level {
     }
 }
 
-/// Starts logging. `level` is a level, or a filter such as `info,watch=debug`, which can also raise the level of the libraries in [`QUIET`].
-/// `outputs` are etcd's names of outputs, or files.
+/// Starts logging. `level` is a level, or a filter such as `info,watch=debug`, which can also raise
+/// the level of the libraries in [`QUIET`]. `outputs` are etcd's names of outputs, or files.
 ///
 /// # Errors
 ///
@@ -43,16 +43,25 @@ impl Level {
 pub(crate) fn start(level: &str, format: LogFormat, outputs: &[String]) -> Result<Level> {
     let outputs = Outputs::open(outputs)?;
     let with_colours = outputs.is_terminal();
-    let lines = tracing_subscriber::fmt().with_env_filter(filter(level)?).with_writer(outputs);
+    let lines = tracing_subscriber::fmt()
+        .with_env_filter(filter(level)?)
+        .with_writer(outputs);
     match format {
         LogFormat::Json => {
-            let lines = lines.json().flatten_event(true).map_event_format(EtcdKeys).with_filter_reloading();
+            let lines = lines
+                .json()
+                .flatten_event(true)
+                .map_event_format(EtcdKeys)
+                .with_filter_reloading();
             let handle = lines.reload_handle();
             lines.init();
             Ok(Level(Box::new(move |filter| Ok(handle.reload(filter)?))))
         }
         LogFormat::Console => {
-            let lines = lines.with_ansi(with_colours).with_target(false).with_filter_reloading();
+            let lines = lines
+                .with_ansi(with_colours)
+                .with_target(false)
+                .with_filter_reloading();
             let handle = lines.reload_handle();
             lines.init();
             Ok(Level(Box::new(move |filter| Ok(handle.reload(filter)?))))
@@ -62,7 +71,11 @@ pub(crate) fn start(level: &str, format: LogFormat, outputs: &[String]) -> Resul
 
 fn filter(level: &str) -> Result<EnvFilter> {
     // etcd has levels above error for fatal errors.
-    let level = if matches!(level, "dpanic" | "panic" | "fatal") { "error" } else { level };
+    let level = if matches!(level, "dpanic" | "panic" | "fatal") {
+        "error"
+    } else {
+        level
+    };
     // The filter would treat any other word as the name of a module, and silence all other modules.
     for word in level.split(',').filter(|part| !part.contains(['=', '['])) {
         let is_level = word.parse::<LevelFilter>().is_ok();
@@ -85,15 +98,29 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, JsonFields> for Etcd
         event: &Event<'_>,
     ) -> fmt::Result {
         let mut text = String::new();
-        self.0.format_event(context, Writer::new(&mut text), event)?;
-        let fields: Map<String, Value> = serde_json::from_str(&text).map_err(|_invalid| fmt::Error)?;
+        self.0
+            .format_event(context, Writer::new(&mut text), event)?;
+        let fields: Map<String, Value> =
+            serde_json::from_str(&text).map_err(|_invalid| fmt::Error)?;
         let as_in_etcd = |(key, value): (String, Value)| match key.as_str() {
-            "level" => (key, event.metadata().level().as_str().to_ascii_lowercase().into()),
+            "level" => (
+                key,
+                event
+                    .metadata()
+                    .level()
+                    .as_str()
+                    .to_ascii_lowercase()
+                    .into(),
+            ),
             "timestamp" => ("ts".to_owned(), value),
             "message" => ("msg".to_owned(), value),
             _ => (key, value),
         };
-        writeln!(writer, "{}", Value::Object(fields.into_iter().map(as_in_etcd).collect()))
+        writeln!(
+            writer,
+            "{}",
+            Value::Object(fields.into_iter().map(as_in_etcd).collect())
+        )
     }
 }
 
@@ -119,7 +146,9 @@ impl Outputs {
                 "discard" => {}
                 path => {
                     let file = OpenOptions::new().create(true).append(true).open(path);
-                    outputs.push(Output::File(file.with_context(|| format!("--log-outputs: cannot open {path}"))?));
+                    outputs.push(Output::File(
+                        file.with_context(|| format!("--log-outputs: cannot open {path}"))?,
+                    ));
                 }
             }
         }

@@ -54,9 +54,18 @@ impl TryFrom<authpb::User> for EtcdUser {
     type Error = BoltError;
 
     fn try_from(user: authpb::User) -> Result<Self, BoltError> {
-        let authpb::User { name, password, roles, options } = user;
+        let authpb::User {
+            name,
+            password,
+            roles,
+            options,
+        } = user;
         let has_password = !options.is_some_and(|options| options.no_password);
-        Ok(Self { name: text(name)?, password: Some(password).filter(|_| has_password), roles })
+        Ok(Self {
+            name: text(name)?,
+            password: Some(password).filter(|_| has_password),
+            roles,
+        })
     }
 }
 
@@ -64,8 +73,15 @@ impl TryFrom<authpb::Role> for EtcdRole {
     type Error = BoltError;
 
     fn try_from(role: authpb::Role) -> Result<Self, BoltError> {
-        let permissions = role.key_permission.into_iter().map(EtcdPermission::try_from).collect::<Result<_, _>>()?;
-        Ok(Self { name: text(role.name)?, permissions })
+        let permissions = role
+            .key_permission
+            .into_iter()
+            .map(EtcdPermission::try_from)
+            .collect::<Result<_, _>>()?;
+        Ok(Self {
+            name: text(role.name)?,
+            permissions,
+        })
     }
 }
 
@@ -73,9 +89,18 @@ impl TryFrom<authpb::Permission> for EtcdPermission {
     type Error = BoltError;
 
     fn try_from(permission: authpb::Permission) -> Result<Self, BoltError> {
-        let authpb::Permission { perm_type, key, range_end } = permission;
-        let access = EtcdAccess::try_from(perm_type).map_err(|_| BoltError::Damaged("a permission"))?;
-        Ok(Self { access, key, range_end })
+        let authpb::Permission {
+            perm_type,
+            key,
+            range_end,
+        } = permission;
+        let access =
+            EtcdAccess::try_from(perm_type).map_err(|_| BoltError::Damaged("a permission"))?;
+        Ok(Self {
+            access,
+            key,
+            range_end,
+        })
     }
 }
 

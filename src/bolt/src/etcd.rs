@@ -1,9 +1,10 @@
 //! Content of etcd's snapshots: events, leases, its state, and its users and roles.
 //!
-//! The bucket `key` has every event that compaction has left, by revision (`main:u64 5f sub:u64`; a tombstone has a
-//! `74` after it). `lease` has the leases by id, and `meta` the positions of the log and of compaction. `auth`,
-//! `authUsers` and `authRoles` have users and roles. Integers in keys are big-endian. A file from `etcdctl snapshot
-//! save` ends with the SHA-256 of all bytes before it.
+//! The bucket `key` has every event that compaction has left, by revision (`main:u64 5f sub:u64`; a
+//! tombstone has a `74` after it). `lease` has the leases by id, and `meta` the positions of the
+//! log and of compaction. `auth`, `authUsers` and `authRoles` have users and roles. Integers in
+//! keys are big-endian. A file from `etcdctl snapshot save` ends with the SHA-256 of all bytes
+//! before it.
 
 use bytes::Bytes;
 use prost::Message;
@@ -53,7 +54,8 @@ pub struct EtcdLease {
 }
 
 impl EtcdSnapshot {
-    /// Opens a file, and checks the checksum at its end if there is one. A copy of etcd's own `db` has none.
+    /// Opens a file, and checks the checksum at its end if there is one. A copy of etcd's own `db`
+    /// has none.
     ///
     /// # Errors
     ///
@@ -74,7 +76,11 @@ impl EtcdSnapshot {
     ///
     /// [`BoltError::Damaged`].
     pub fn events(&self) -> Result<Vec<EtcdEvent>, BoltError> {
-        self.tree.bucket(b"key")?.into_iter().map(|(key, value)| event(&key, value)).collect()
+        self.tree
+            .bucket(b"key")?
+            .into_iter()
+            .map(|(key, value)| event(&key, value))
+            .collect()
     }
 
     /// The oldest revision that can be read; 0 if nothing was ever compacted.
@@ -86,13 +92,14 @@ impl EtcdSnapshot {
         let meta = self.tree.bucket(b"meta")?;
         let names: [&[u8]; 2] = [b"scheduledCompactRev", b"finishedCompactRev"];
         let found = meta.iter().filter(|(key, _)| names.contains(&&key[..]));
-        let revisions: Vec<_> =
-            found.map(|(_, value)| revision(value).map(|(main, _)| main)).collect::<Result<_, _>>()?;
+        let revisions: Vec<_> = found
+            .map(|(_, value)| revision(value).map(|(main, _)| main))
+            .collect::<Result<_, _>>()?;
         Ok(revisions.into_iter().max().unwrap_or(0))
     }
 
-    /// Term and index of the last log entry whose changes are in the snapshot. Before etcd 3.5, snapshots have no term,
-    /// and it is 0.
+    /// Term and index of the last log entry whose changes are in the snapshot. Before etcd 3.5,
+    /// snapshots have no term, and it is 0.
     ///
     /// # Errors
     ///
@@ -100,7 +107,10 @@ impl EtcdSnapshot {
     pub fn applied(&self) -> Result<(u64, u64), BoltError> {
         let meta = self.tree.bucket(b"meta")?;
         let number = |name: &[u8]| {
-            let value = meta.iter().find(|(key, _)| key == name).map(|(_, value)| &value[..]);
+            let value = meta
+                .iter()
+                .find(|(key, _)| key == name)
+                .map(|(_, value)| &value[..]);
             value.map_or(Ok(0), big_endian)
         };
         Ok((number(b"term")?, number(b"consistent_index")?))
@@ -122,7 +132,11 @@ impl EtcdSnapshot {
     /// [`BoltError::Damaged`].
     pub fn auth(&self) -> Result<EtcdAuth, BoltError> {
         let auth = self.tree.bucket(b"auth")?;
-        let value = |name: &[u8]| auth.iter().find(|(key, _)| key == name).map(|(_, value)| &value[..]);
+        let value = |name: &[u8]| {
+            auth.iter()
+                .find(|(key, _)| key == name)
+                .map(|(_, value)| &value[..])
+        };
         Ok(EtcdAuth {
             is_enabled: value(b"authEnabled").is_some_and(|value| value == [1]),
             revision: value(b"authRevision").map_or(Ok(0), big_endian)?,
@@ -132,8 +146,14 @@ impl EtcdSnapshot {
     }
 }
 
-fn decoded<T: Message + Default>(records: Vec<(Bytes, Bytes)>, what: &'static str) -> Result<Vec<T>, BoltError> {
-    records.into_iter().map(|(_, value)| T::decode(value).map_err(|_| BoltError::Damaged(what))).collect()
+fn decoded<T: Message + Default>(
+    records: Vec<(Bytes, Bytes)>,
+    what: &'static str,
+) -> Result<Vec<T>, BoltError> {
+    records
+        .into_iter()
+        .map(|(_, value)| T::decode(value).map_err(|_| BoltError::Damaged(what)))
+        .collect()
 }
 
 fn each<M, T>(records: Vec<(Bytes, Bytes)>, what: &'static str) -> Result<Vec<T>, BoltError>
@@ -141,7 +161,10 @@ where
     M: Message + Default,
     T: TryFrom<M, Error = BoltError>,
 {
-    decoded::<M>(records, what)?.into_iter().map(T::try_from).collect()
+    decoded::<M>(records, what)?
+        .into_iter()
+        .map(T::try_from)
+        .collect()
 }
 
 fn event(key: &[u8], value: Bytes) -> Result<EtcdEvent, BoltError> {
@@ -153,18 +176,29 @@ fn event(key: &[u8], value: Bytes) -> Result<EtcdEvent, BoltError> {
     let (revision, sub) = revision(place)?;
     let kv = KeyValue::decode(value).map_err(|_| BoltError::Damaged("an event"))?;
     if kv.key.is_empty()
-        || (!is_delete && (kv.mod_revision != revision || !(1..=revision).contains(&kv.create_revision)))
+        || (!is_delete
+            && (kv.mod_revision != revision || !(1..=revision).contains(&kv.create_revision)))
     {
-        return Err(BoltError::Damaged("an event with another revision than its place"));
+        return Err(BoltError::Damaged(
+            "an event with another revision than its place",
+        ));
     }
-    Ok(EtcdEvent { revision, sub, is_delete, kv })
+    Ok(EtcdEvent {
+        revision,
+        sub,
+        is_delete,
+        kv,
+    })
 }
 
 /// Decodes `main:u64 5f sub:u64`. Both numbers must fit into a revision.
 fn revision(bytes: &[u8]) -> Result<(i64, u32), BoltError> {
     let damaged = BoltError::Damaged("a revision");
-    let Some((main, [b'_', sub @ ..])) = bytes.split_at_checked(8) else { return Err(damaged) };
-    let (main, sub) = (i64::try_from(big_endian(main)?), u32::try_from(big_endian(sub)?));
+    let Some((main, [b'_', sub @ ..])) = bytes.split_at_checked(8) else {
+        return Err(damaged);
+    };
+    let main = i64::try_from(big_endian(main)?);
+    let sub = u32::try_from(big_endian(sub)?);
     match (main, sub) {
         (Ok(main), Ok(sub)) => Ok((main, sub)),
         (Err(_), _) | (_, Err(_)) => Err(damaged),
@@ -172,5 +206,8 @@ fn revision(bytes: &[u8]) -> Result<(i64, u32), BoltError> {
 }
 
 fn big_endian(bytes: &[u8]) -> Result<u64, BoltError> {
-    bytes.try_into().map(u64::from_be_bytes).map_err(|_| BoltError::Damaged("a number of another length"))
+    bytes
+        .try_into()
+        .map(u64::from_be_bytes)
+        .map_err(|_| BoltError::Damaged("a number of another length"))
 }

@@ -1,7 +1,9 @@
-//! Reads snapshots of etcd, without etcd: bbolt files ([`Tree`]), and etcd's data in them ([`EtcdSnapshot`]).
+//! Reads snapshots of etcd, without etcd: bbolt files ([`Tree`]), and etcd's data in them
+//! ([`EtcdSnapshot`]).
 //!
-//! It never writes, and needs the whole file in memory. For a damaged file, it returns the readable data or an error: it checks every offset before
-//! it uses it, and never reads more pages than the file has.
+//! It never writes, and needs the whole file in memory. For a damaged file, it returns the readable
+//! data or an error: it checks every offset before it uses it, and never reads more pages than the
+//! file has.
 
 mod auth;
 mod error;

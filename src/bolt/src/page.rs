@@ -8,8 +8,9 @@
 //! meta     = magic:u32 version:u32 page_size:u32 flags:u32 root:bucket freelist:u64 pages:u64 transaction:u64 checksum:u64
 //! ```
 //!
-//! Pages 0 and 1 have a meta each, after the head of the page. The one with the higher transaction is the newer one. Its checksum is the 64-bit
-//! FNV-1a of all bytes before it. Integers are little-endian.
+//! Pages 0 and 1 have a meta each, after the head of the page. The one with the higher transaction
+//! is the newer one. Its checksum is the 64-bit FNV-1a of all bytes before it. Integers are
+//! little-endian.
 
 use bytes::Bytes;
 
@@ -56,10 +57,18 @@ impl Meta {
     /// Returns the newer one of the metas that are whole.
     pub(crate) fn newest(file: &[u8]) -> Result<Self, BoltError> {
         let first = Self::at(file, 0);
-        // The first meta has the page size, and so the place of the second one. If the first one is damaged, all sizes are tried.
-        let sizes = PAGE_SIZES.iter().filter(|size| first.is_none_or(|first| first.page_size == **size));
-        let second = sizes.filter_map(|size| Self::at(file, *size).filter(|meta| meta.page_size == *size));
-        first.into_iter().chain(second).max_by_key(|meta| meta.transaction).ok_or(BoltError::Foreign)
+        // The first meta has the page size, and so the place of the second one. If the first one is
+        // damaged, all sizes are tried.
+        let sizes = PAGE_SIZES
+            .iter()
+            .filter(|size| first.is_none_or(|first| first.page_size == **size));
+        let second =
+            sizes.filter_map(|size| Self::at(file, *size).filter(|meta| meta.page_size == *size));
+        first
+            .into_iter()
+            .chain(second)
+            .max_by_key(|meta| meta.transaction)
+            .ok_or(BoltError::Foreign)
     }
 
     fn at(file: &[u8], offset: usize) -> Option<Self> {
@@ -69,8 +78,12 @@ impl Meta {
         let is_known = u32_at(meta, 0)? == MAGIC && u32_at(meta, 4)? == VERSION;
         let page_size = usize::try_from(u32_at(meta, 8)?).ok()?;
         let is_whole = fnv1a(&meta[..56]) == u64_at(meta, 56)?;
-        let found =
-            Self { page_size, root: u64_at(meta, 16)?, pages: u64_at(meta, 40)?, transaction: u64_at(meta, 48)? };
+        let found = Self {
+            page_size,
+            root: u64_at(meta, 16)?,
+            pages: u64_at(meta, 40)?,
+            transaction: u64_at(meta, 48)?,
+        };
         (is_meta && is_known && is_whole && PAGE_SIZES.contains(&page_size)).then_some(found)
     }
 }
@@ -81,16 +94,26 @@ impl Page {
         if id >= meta.pages {
             return Err(BoltError::Damaged("a page after the last one"));
         }
-        let start = usize::try_from(id).ok().and_then(|id| id.checked_mul(meta.page_size));
-        let start = start.filter(|start| *start < file.len()).ok_or(BoltError::Damaged("a page after the end"))?;
+        let start = usize::try_from(id)
+            .ok()
+            .and_then(|id| id.checked_mul(meta.page_size));
+        let start = start
+            .filter(|start| *start < file.len())
+            .ok_or(BoltError::Damaged("a page after the end"))?;
         let page = file.slice(start..);
         if u64_at(&page, 0) != Some(id) {
             return Err(BoltError::Damaged("a page with the number of another"));
         }
         let overflow = u32_at(&page, 12).ok_or(BoltError::Damaged("a page that is cut off"))?;
-        let length = usize::try_from(overflow).ok().and_then(|overflow| overflow.checked_add(1));
-        let length = length.and_then(|count| count.checked_mul(meta.page_size)).filter(|length| *length <= page.len());
-        Self::parse(&page.slice(..length.ok_or(BoltError::Damaged("a page that ends after the file"))?))
+        let length = usize::try_from(overflow)
+            .ok()
+            .and_then(|overflow| overflow.checked_add(1));
+        let length = length
+            .and_then(|count| count.checked_mul(meta.page_size))
+            .filter(|length| *length <= page.len());
+        Self::parse(
+            &page.slice(..length.ok_or(BoltError::Damaged("a page that ends after the file"))?),
+        )
     }
 
     /// Decodes a page that is complete.
@@ -102,15 +125,21 @@ impl Page {
             return Err(cut);
         }
         match flags & (FLAG_BRANCH | FLAG_LEAF) {
-            FLAG_BRANCH => Ok(Self::Branch(elements.filter_map(|at| u64_at(page, at + 8)).collect())),
-            FLAG_LEAF => elements.map(|at| leaf(page, at).ok_or(cut.clone())).collect::<Result<_, _>>().map(Self::Leaf),
+            FLAG_BRANCH => Ok(Self::Branch(
+                elements.filter_map(|at| u64_at(page, at + 8)).collect(),
+            )),
+            FLAG_LEAF => elements
+                .map(|at| leaf(page, at).ok_or(cut.clone()))
+                .collect::<Result<_, _>>()
+                .map(Self::Leaf),
             _ => Err(BoltError::Damaged("a page of a wrong kind")),
         }
     }
 }
 
 fn leaf(page: &Bytes, at: usize) -> Option<Element> {
-    let [flags, position, key_length, value_length] = [0, 4, 8, 12].map(|offset| u32_at(page, at + offset));
+    let [flags, position, key_length, value_length] =
+        [0, 4, 8, 12].map(|offset| u32_at(page, at + offset));
     let length = |length: Option<u32>| usize::try_from(length?).ok();
     let start = at.checked_add(length(position)?)?;
     let middle = start.checked_add(length(key_length)?)?;
@@ -118,22 +147,40 @@ fn leaf(page: &Bytes, at: usize) -> Option<Element> {
     if end > page.len() {
         return None;
     }
-    Some(Element { is_bucket: flags? & 1 != 0, key: page.slice(start..middle), value: page.slice(middle..end) })
+    Some(Element {
+        is_bucket: flags? & 1 != 0,
+        key: page.slice(start..middle),
+        value: page.slice(middle..end),
+    })
 }
 
 pub(crate) fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
-    bytes.get(at..at.checked_add(8)?)?.try_into().ok().map(u64::from_le_bytes)
+    bytes
+        .get(at..at.checked_add(8)?)?
+        .try_into()
+        .ok()
+        .map(u64::from_le_bytes)
 }
 
 fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
-    bytes.get(at..at.checked_add(4)?)?.try_into().ok().map(u32::from_le_bytes)
+    bytes
+        .get(at..at.checked_add(4)?)?
+        .try_into()
+        .ok()
+        .map(u32::from_le_bytes)
 }
 
 fn u16_at(bytes: &[u8], at: usize) -> Option<u16> {
-    bytes.get(at..at.checked_add(2)?)?.try_into().ok().map(u16::from_le_bytes)
+    bytes
+        .get(at..at.checked_add(2)?)?
+        .try_into()
+        .ok()
+        .map(u16::from_le_bytes)
 }
 
 /// The 64-bit FNV-1a.
 pub(crate) fn fnv1a(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
+    })
 }

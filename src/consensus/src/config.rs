@@ -1,5 +1,5 @@
-//! Settings of the consensus, and their translation for openraft. Several of openraft's defaults lose data,
-//! availability or linearizability. This file overrides them all, and a test checks it.
+//! Settings of the consensus, and their translation for openraft. Several of openraft's defaults
+//! lose data, availability or linearizability. This file overrides them all, and a test checks it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,20 +12,24 @@ use crate::{Error, MemberInfo, Reconfiguration};
 /// Minimum timeout of a question. If members are far apart, it is half an election timeout.
 const ANSWER_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
-/// Log entries kept behind a snapshot, so that a member that was absent briefly catches up without one (etcd's figure).
+/// Log entries kept behind a snapshot, so that a member that was absent briefly catches up without
+/// one (etcd's figure).
 pub const CATCH_UP_ENTRIES: u64 = 5_000;
 
 /// Number of purgeable entries at which the log is purged again.
 const PURGE_BATCH: u64 = 1_000;
 
-/// Capacity of the queue to the raft task. Admission keeps proposals below it; reads come one at a time.
+/// Capacity of the queue to the raft task. Admission keeps proposals below it; reads come one at a
+/// time.
 const API_CHANNEL: u64 = 8_192;
 
-/// Maximum number of entries in one message to a peer. A log that keeps fewer entries behind a snapshot also sends
-/// fewer in a message, so that members in simulations often have only a part of it.
+/// Maximum number of entries in one message to a peer. A log that keeps fewer entries behind a
+/// snapshot also sends fewer in a message, so that members in simulations often have only a part of
+/// it.
 const PAYLOAD_ENTRIES_MAX: u64 = 1_024;
 
-/// Milliseconds for which a leader that lost its vote keeps leading, so that its followers learn of the change.
+/// Milliseconds for which a leader that lost its vote keeps leading, so that its followers learn of
+/// the change.
 const REMOVED_LEADER_STEP_DOWN_MS: u64 = 150;
 
 /// Minimum number of heartbeats in an election timeout (etcd's rule).
@@ -38,10 +42,11 @@ pub struct Config {
     pub cluster: ClusterId,
     /// Id of this member, written and compared like the cluster's.
     pub member: MemberId,
-    /// Members of a new cluster, including this one; none when this member joins an existing cluster. Ignored once the
-    /// log has an entry or a vote.
+    /// Members of a new cluster, including this one; none when this member joins an existing
+    /// cluster. Ignored once the log has an entry or a vote.
     pub members: BTreeMap<MemberId, MemberInfo>,
-    /// Peer URLs of other members in the settings, to be asked when no leader is known; default none.
+    /// Peer URLs of other members in the settings, to be asked when no leader is known; default
+    /// none.
     pub others: Vec<Vec<String>>,
     /// Admission of new members; default: every member without a cluster token.
     pub join_policy: JoinPolicy,
@@ -49,19 +54,21 @@ pub struct Config {
     pub heartbeat: Duration,
     /// Time within which the failure of a leader is detected (`--election-timeout`); default 1 s.
     pub election_timeout: Duration,
-    /// Number of applied entries after which the state is flushed and the log before it may be purged
-    /// (`--snapshot-count`); default 10,000.
+    /// Number of applied entries after which the state is flushed and the log before it may be
+    /// purged (`--snapshot-count`); default 10,000.
     pub snapshot_count: u64,
     /// Size of applied entries in bytes with the same effect; default 64 MiB, one WAL segment.
     pub snapshot_bytes: u64,
     /// Log entries kept behind a snapshot; default [`CATCH_UP_ENTRIES`].
     pub catch_up_entries: u64,
-    /// Maximum number of proposals in progress, from admission until applied; default 5,000 (etcd's distance between
-    /// committed and applied). Proposals that release a lease or a claim may use a fifth more.
+    /// Maximum number of proposals in progress, from admission until applied; default 5,000 (etcd's
+    /// distance between committed and applied). Proposals that release a lease or a claim may use a
+    /// fifth more.
     pub proposals_max: usize,
     /// Maximum size of the proposals in progress in bytes; default 64 MiB.
     pub proposal_bytes_max: usize,
-    /// Rules for changes of the membership; default: refuse those that could cost the quorum, and a second learner.
+    /// Rules for changes of the membership; default: refuse those that could cost the quorum, and a
+    /// second learner.
     pub reconfiguration: Reconfiguration,
 }
 
@@ -70,20 +77,28 @@ pub struct Config {
 pub struct JoinPolicy {
     /// Token that separates clusters with overlapping addresses (`--initial-cluster-token`).
     pub token: String,
-    /// Whether the peer port authenticates callers, so that members may join without having been added.
+    /// Whether the peer port authenticates callers, so that members may join without having been
+    /// added.
     pub is_authenticated: bool,
 }
 
 impl Config {
     /// The settings of a member, with defaults for all tuning.
     #[must_use]
-    pub fn new(cluster: ClusterId, member: MemberId, members: BTreeMap<MemberId, MemberInfo>) -> Self {
+    pub fn new(
+        cluster: ClusterId,
+        member: MemberId,
+        members: BTreeMap<MemberId, MemberInfo>,
+    ) -> Self {
         Self {
             cluster,
             member,
             members,
             others: Vec::new(),
-            join_policy: JoinPolicy { token: String::new(), is_authenticated: true },
+            join_policy: JoinPolicy {
+                token: String::new(),
+                is_authenticated: true,
+            },
             heartbeat: Duration::from_millis(100),
             election_timeout: Duration::from_secs(1),
             snapshot_count: 10_000,
@@ -91,13 +106,17 @@ impl Config {
             snapshot_bytes: 64 << 20,
             proposals_max: 5_000,
             proposal_bytes_max: 64 << 20,
-            reconfiguration: Reconfiguration { strict: true, learners_max: 1, is_automatic: true },
+            reconfiguration: Reconfiguration {
+                strict: true,
+                learners_max: 1,
+                is_automatic: true,
+            },
         }
     }
 
-    /// Maximum time that a follower waits for its leader before an election. A leader without an answer from a quorum
-    /// for as long may have been replaced. It exceeds the minimum by at least half a heartbeat, so that members do not
-    /// all become candidates at once.
+    /// Maximum time that a follower waits for its leader before an election. A leader without an
+    /// answer from a quorum for as long may have been replaced. It exceeds the minimum by at least
+    /// half a heartbeat, so that members do not all become candidates at once.
     pub(crate) fn lease(&self) -> Duration {
         (self.election_timeout * 3 / 10).max(self.shortest_timeout() + self.heartbeat / 2)
     }
@@ -107,13 +126,14 @@ impl Config {
         ANSWER_TIMEOUT_MIN.max(self.election_timeout / 2)
     }
 
-    /// Length of the pauses in which a leader without a quorum sends no heartbeats. Each of its followers becomes a
-    /// candidate before the pause ends.
+    /// Length of the pauses in which a leader without a quorum sends no heartbeats. Each of its
+    /// followers becomes a candidate before the pause ends.
     pub(crate) fn heartbeat_pause(&self) -> Duration {
         2 * (self.lease() + self.heartbeat)
     }
 
-    /// Minimum election timeout: followers keep a leader whose heartbeat is late by half an interval.
+    /// Minimum election timeout: followers keep a leader whose heartbeat is late by half an
+    /// interval.
     fn shortest_timeout(&self) -> Duration {
         (self.election_timeout / 5).max(self.heartbeat * 3 / 2)
     }
@@ -125,9 +145,9 @@ impl Config {
 
     /// openraft's settings.
     ///
-    /// A follower waits for the leader's lease, which is the longest timeout, and then for a random one between the
-    /// shortest and the longest. So it tolerates silence for half of etcd's `--election-timeout`, and replaces a failed
-    /// leader soon afterwards.
+    /// A follower waits for the leader's lease, which is the longest timeout, and then for a random
+    /// one between the shortest and the longest. So it tolerates silence for half of etcd's
+    /// `--election-timeout`, and replaces a failed leader soon afterwards.
     ///
     /// # Errors
     ///
@@ -140,24 +160,28 @@ impl Config {
             )));
         }
         let heartbeat = milliseconds(self.heartbeat);
-        let (shortest, longest) = (milliseconds(self.shortest_timeout()), milliseconds(self.lease()));
+        let shortest = milliseconds(self.shortest_timeout());
+        let longest = milliseconds(self.lease());
         let config = openraft::Config {
             cluster_name: self.cluster.to_string(),
             heartbeat_interval: heartbeat,
             heartbeat_min_interval: Some(heartbeat_suppression(heartbeat, shortest)),
             election_timeout_min: shortest,
             election_timeout_max: longest,
-            // Without this, a leader that restarts within its term would append at indexes whose lost entries others
-            // have committed: two members would have different entries under one log id forever. It has to win an
-            // election like any other member.
+            // Without this, a leader that restarts within its term would append at indexes whose
+            // lost entries others have committed: two members would have different entries under
+            // one log id forever. It has to win an election like any other member.
             enable_leader_restore: Some(false),
-            // A member that was cut off asks before it raises the term, so its return deposes no leader.
+            // A member that was cut off asks before it raises the term, so its return deposes no
+            // leader.
             enable_pre_vote: Some(true),
             // Our own rule for a leader without a quorum tolerates more (`check_quorum`).
             quorum_loss_probe_interval: None,
-            // A log that went backwards means a lost disk. Accepting it would lose acknowledged entries.
+            // A log that went backwards means a lost disk. Accepting it would lose acknowledged
+            // entries.
             allow_log_reversion: None,
-            // The state decides when it is flushed (`snapshot`). A snapshot is its last flush and costs nothing.
+            // The state decides when it is flushed (`snapshot`). A snapshot is its last flush and
+            // costs nothing.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: self.catch_up_entries,
             purge_batch_size: PURGE_BATCH.min(self.catch_up_entries),
@@ -173,12 +197,15 @@ impl Config {
             enable_pre_vote: Some(!model::seeded_bug("election without a pre-vote")),
             ..config
         };
-        config.validate().map_err(|error| Error::Config(error.to_string()))
+        config
+            .validate()
+            .map_err(|error| Error::Config(error.to_string()))
     }
 }
 
-/// Time for which an acknowledged message replaces the next heartbeat: at most one interval. The sum of interval,
-/// suppression and openraft's tick (13/64 of an interval) stays below the shortest election timeout.
+/// Time for which an acknowledged message replaces the next heartbeat: at most one interval. The
+/// sum of interval, suppression and openraft's tick (13/64 of an interval) stays below the shortest
+/// election timeout.
 fn heartbeat_suppression(heartbeat: u64, shortest: u64) -> u64 {
     let gap = heartbeat + heartbeat * 13 / 64 + 1;
     shortest.saturating_sub(gap + 1).min(heartbeat)
@@ -199,7 +226,11 @@ mod tests {
     #[test]
     fn the_settings_that_protect_data_have_their_required_values() {
         let raft = config().raft().unwrap();
-        assert_eq!(raft.enable_leader_restore, Some(false), "lost entries could be replaced in the same term");
+        assert_eq!(
+            raft.enable_leader_restore,
+            Some(false),
+            "lost entries could be replaced in the same term"
+        );
         assert_eq!(raft.enable_pre_vote, Some(true));
         assert_eq!(raft.allow_log_reversion, None);
         assert_eq!(raft.snapshot_policy, SnapshotPolicy::Never);
@@ -209,34 +240,62 @@ mod tests {
 
     #[test]
     fn a_log_that_keeps_little_is_sent_in_small_messages() {
-        let entries = |kept| Config { catch_up_entries: kept, ..config() }.raft().unwrap().max_payload_entries;
+        let entries = |kept| {
+            Config {
+                catch_up_entries: kept,
+                ..config()
+            }
+            .raft()
+            .unwrap()
+            .max_payload_entries
+        };
         assert_eq!((entries(16), entries(5_000)), (16, 1_024));
     }
 
     #[test]
     fn etcds_flags_become_a_failover_within_the_election_timeout() {
         let raft = config().raft().unwrap();
-        assert_eq!((raft.heartbeat_interval, raft.election_timeout_min, raft.election_timeout_max), (100, 200, 300));
+        assert_eq!(
+            (
+                raft.heartbeat_interval,
+                raft.election_timeout_min,
+                raft.election_timeout_max
+            ),
+            (100, 200, 300)
+        );
         assert_eq!(raft.heartbeat_min_interval, Some(78));
     }
 
     #[test]
     fn every_timing_that_etcd_accepts_is_accepted() {
         // etcd requires five heartbeats in an election timeout, and at most 50 s.
-        for (heartbeat, election) in [(1, 5), (10, 50), (100, 500), (100, 50_000), (10_000, 50_000), (7, 36)] {
+        for (heartbeat, election) in [
+            (1, 5),
+            (10, 50),
+            (100, 500),
+            (100, 50_000),
+            (10_000, 50_000),
+            (7, 36),
+        ] {
             let config = Config {
                 heartbeat: Duration::from_millis(heartbeat),
                 election_timeout: Duration::from_millis(election),
                 ..config()
             };
             let result = config.raft();
-            assert!(result.is_ok() || heartbeat == 1, "{heartbeat}/{election}: {result:?}");
+            assert!(
+                result.is_ok() || heartbeat == 1,
+                "{heartbeat}/{election}: {result:?}"
+            );
         }
     }
 
     #[test]
     fn contradicting_timeouts_are_refused() {
-        let config = Config { election_timeout: Duration::from_millis(300), ..config() };
+        let config = Config {
+            election_timeout: Duration::from_millis(300),
+            ..config()
+        };
         assert!(matches!(config.raft(), Err(Error::Config(_))));
     }
 }

@@ -1,6 +1,6 @@
-//! Errors of the consensus, in three separate kinds. Rejections belong to the state machine and travel in replies.
-//! Faults ([`Error`]) end the process. Unavailability ([`ProposeError`], [`ReadIndexError`]) shows whether a write may
-//! have happened.
+//! Errors of the consensus, in three separate kinds. Rejections belong to the state machine and
+//! travel in replies. Faults ([`Error`]) end the process. Unavailability ([`ProposeError`],
+//! [`ReadIndexError`]) shows whether a write may have happened.
 
 use std::io;
 use std::sync::Arc;
@@ -8,8 +8,8 @@ use std::sync::Arc;
 use model::{ClusterId, LogId, LogIndex, MemberId, UnsupportedLevel};
 use thiserror::Error;
 
-/// The consensus cannot start or continue. The owner has to end the process, because nothing after a failed write can
-/// be trusted.
+/// The consensus cannot start or continue. The owner has to end the process, because nothing after
+/// a failed write can be trusted.
 #[derive(Debug, Error)]
 pub enum Error {
     /// The settings contradict each other.
@@ -28,7 +28,8 @@ pub enum Error {
         /// Configured member.
         member: MemberId,
     },
-    /// The state has entries that the log lacks: one of the two directories was replaced, restored alone or lost.
+    /// The state has entries that the log lacks: one of the two directories was replaced, restored
+    /// alone or lost.
     #[error("the state has applied entry {applied}, but the log ends at {}", last.map_or("nothing".to_owned(), |id| id.to_string()))]
     StateAheadOfLog {
         /// Last entry in the state.
@@ -60,15 +61,15 @@ pub enum Error {
         /// The entry of the log at that index.
         found: LogId,
     },
-    /// The log, or the cluster as another member reports it, is at a level that this build does not support. Start the
-    /// release that the text names.
+    /// The log, or the cluster as another member reports it, is at a level that this build does not
+    /// support. Start the release that the text names.
     #[error(transparent)]
     UnsupportedLevel(#[from] UnsupportedLevel),
     /// Data with a valid checksum but an invalid form.
     #[error("corrupt data: {0}")]
     Corrupt(&'static str),
-    /// The log could not be read or written. This is never retried, because the kernel may have dropped the data after
-    /// a failed fsync.
+    /// The log could not be read or written. This is never retried, because the kernel may have
+    /// dropped the data after a failed fsync.
     #[error("write-ahead log: {0}")]
     Log(#[source] Arc<wal::Error>),
     /// The operating system provided no thread for the log's writer.
@@ -80,15 +81,15 @@ pub enum Error {
     /// This member was removed from the cluster. Its id is never reused.
     #[error("this member was removed from the cluster")]
     Removed,
-    /// The log lacks entries that this member had acknowledged to the leader. Continuing could lose them for the whole
-    /// cluster.
+    /// The log lacks entries that this member had acknowledged to the leader. Continuing could lose
+    /// them for the whole cluster.
     #[error(
         "the log of this member lacks entry {0}, which it had acknowledged: its disk was lost, or put back to an earlier \
          state"
     )]
     LostLog(LogId),
-    /// The leader lacks committed entries that this member has. So most members have lost data, and this one may have
-    /// the only copy.
+    /// The leader lacks committed entries that this member has. So most members have lost data, and
+    /// this one may have the only copy.
     #[error(
         "the other members have lost entries up to {0}, which were committed and which this member has: disks were lost, or put back to \
          an earlier state. This member stops, and keeps its data"
@@ -100,11 +101,14 @@ pub enum Error {
          be the same on all members", .0.get()
     )]
     OtherFounders(ClusterId),
-    /// The cluster had lost its majority, and another member continued as a new cluster, with all data of this member.
+    /// The cluster had lost its majority, and another member continued as a new cluster, with all
+    /// data of this member.
     #[error("{0} has continued this member's cluster alone, with all data of this member")]
     Succeeded(String),
     /// This member has continued as a new cluster, but its former cluster was only unreachable.
-    #[error("the former cluster of this member is alive, led by {0}. This member stops; its data are kept")]
+    #[error(
+        "the former cluster of this member is alive, led by {0}. This member stops; its data are kept"
+    )]
     FormerClusterAlive(String),
     /// openraft stopped by itself.
     #[error("consensus stopped: {0}")]
@@ -112,7 +116,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether this member's data have become useless, while others continue. It can rejoin them without these data.
+    /// Whether this member's data have become useless, while others continue. It can rejoin them
+    /// without these data.
     #[must_use]
     pub fn is_departure(&self) -> bool {
         match self {
@@ -141,8 +146,8 @@ impl Error {
 /// Reason why a proposal got no reply.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ProposeError {
-    /// Too many proposals are in progress, or their size is too large; or this one exceeds [`PROPOSAL_BYTES_MAX`]. Not
-    /// applied: retry later.
+    /// Too many proposals are in progress, or their size is too large; or this one exceeds
+    /// [`PROPOSAL_BYTES_MAX`]. Not applied: retry later.
     ///
     /// [`PROPOSAL_BYTES_MAX`]: crate::PROPOSAL_BYTES_MAX
     #[error("too many requests")]
@@ -165,8 +170,8 @@ pub enum ProposeError {
     /// The leader changed and this member discarded the entry. Another leader may still commit it.
     #[error("the leader changed; the outcome is unknown")]
     LeaderChanged,
-    /// The entry was applied, but reached this member as part of a snapshot, so the state machine's reply is unknown
-    /// here.
+    /// The entry was applied, but reached this member as part of a snapshot, so the state machine's
+    /// reply is unknown here.
     #[error("applied while this member was sent the whole state; the outcome is unknown")]
     Overtaken,
     /// This member stopped while the entry was in progress. It may be applied.
@@ -179,7 +184,11 @@ impl ProposeError {
     #[must_use]
     pub fn may_be_applied(&self) -> bool {
         match self {
-            Self::TooManyRequests | Self::NoLeader | Self::NotLeader(_) | Self::NotProposed | Self::Stopped => false,
+            Self::TooManyRequests
+            | Self::NoLeader
+            | Self::NotLeader(_)
+            | Self::NotProposed
+            | Self::Stopped => false,
             Self::Timeout | Self::LeaderChanged | Self::Overtaken | Self::Interrupted => true,
         }
     }
@@ -226,8 +235,8 @@ pub enum MembersError {
     /// Too few voters answer the leader: repair the cluster first.
     #[error("unhealthy cluster")]
     Unhealthy,
-    /// Until the deadline, or until this member stopped, there was no leader or another change was in progress. Nothing
-    /// changed.
+    /// Until the deadline, or until this member stopped, there was no leader or another change was
+    /// in progress. Nothing changed.
     #[error("no leader")]
     NoLeader,
     /// The outcome is unknown: check the members before a retry.

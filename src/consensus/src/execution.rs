@@ -1,4 +1,5 @@
-//! Execution of blocking work: on threads, or directly in a simulation, which has one thread and virtual time.
+//! Execution of blocking work: on threads, or directly in a simulation, which has one thread and
+//! virtual time.
 
 use std::fmt;
 use std::sync::Arc;
@@ -36,7 +37,10 @@ impl Execution {
     /// # Errors
     ///
     /// [`Error::Stopped`] when the job panicked, or the runtime is shutting down.
-    pub async fn blocking<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+    pub async fn blocking<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
         match self {
             Self::Threads => {
                 let done = tokio::task::spawn_blocking(job).await;
@@ -51,7 +55,11 @@ impl Execution {
     /// # Errors
     ///
     /// [`Error::Thread`].
-    pub(crate) fn write_log(&self, log: wal::Log, on_fault: wal::OnFault) -> Result<LogWriter, Error> {
+    pub(crate) fn write_log(
+        &self,
+        log: wal::Log,
+        on_fault: wal::OnFault,
+    ) -> Result<LogWriter, Error> {
         match self {
             Self::Threads => LogWriter::thread(log, on_fault).map_err(Error::Thread),
             Self::Inline(delay) => Ok(LogWriter::task(log, on_fault, Arc::clone(delay))),

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::Error;
 
-/// Called once, with the first fault, on the thread that found it. It must not block. The consensus stops working
-/// afterwards.
+/// Called once, with the first fault, on the thread that found it. It must not block. The consensus
+/// stops working afterwards.
 pub type OnFault = Arc<dyn Fn(Error) + Send + Sync>;
 
 /// Reports the first fault and drops the later ones, which follow from it.
@@ -18,7 +18,10 @@ pub(crate) struct FaultReport {
 
 impl FaultReport {
     pub(crate) fn new(on_fault: OnFault) -> Self {
-        Self { reported: Arc::new(AtomicBool::new(false)), on_fault }
+        Self {
+            reported: Arc::new(AtomicBool::new(false)),
+            on_fault,
+        }
     }
 
     pub(crate) fn report(&self, error: Error) {
@@ -27,7 +30,9 @@ impl FaultReport {
             return;
         }
         match &error {
-            departure if departure.is_departure() => tracing::warn!(reason = %departure, "this member stops"),
+            departure if departure.is_departure() => {
+                tracing::warn!(reason = %departure, "this member stops")
+            }
             fault => tracing::error!(error = %fault, "the consensus failed"),
         }
         (self.on_fault)(error);

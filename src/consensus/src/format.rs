@@ -1,5 +1,5 @@
-//! Binary forms of this crate: the payload of a log entry in the WAL and between peers, and the membership that the
-//! state machine stores.
+//! Binary forms of this crate: the payload of a log entry in the WAL and between peers, and the
+//! membership that the state machine stores.
 //!
 //! ```text
 //! entry              = 0x00                             blank: the first entry of a leader's term
@@ -14,8 +14,8 @@
 //! text               = length:u32 UTF-8                 integers are little-endian
 //! ```
 //!
-//! The first byte of a payload and of a stored membership is also its version: a changed form gets a new number, and
-//! unknown numbers are refused. Decoding never panics.
+//! The first byte of a payload and of a stored membership is also its version: a changed form gets
+//! a new number, and unknown numbers are refused. Decoding never panics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,14 +23,22 @@ use bytes::{Bytes, BytesMut};
 use model::{CodecError, Wire, wire};
 
 use crate::Error;
-use crate::types::{Command, MemberInfo, Membership, Payload, StoredMembership, VotingRole, log_id};
+use crate::types::{
+    Command, MemberInfo, Membership, Payload, StoredMembership, VotingRole, log_id,
+};
 
 const BLANK: u8 = 0;
 const COMMAND: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 const STORED_MEMBERSHIP: u8 = 1;
 
-wire!(MemberInfo { newest_level, name, peer_urls, client_urls, voting_role });
+wire!(MemberInfo {
+    newest_level,
+    name,
+    peer_urls,
+    client_urls,
+    voting_role
+});
 wire! { VotingRole: 0 => Spare, 1 => Learner, 2 => Voter }
 
 /// The record of an entry's payload. A command is copied once, next to its tag.
@@ -87,7 +95,11 @@ pub(crate) fn decode_stored_membership(mut input: Bytes) -> Result<StoredMembers
     if u8::get(from)? != STORED_MEMBERSHIP {
         return Err(Error::Corrupt("a stored membership of an unknown format"));
     }
-    let id = if bool::get(from)? { Some(log_id(u64::get(from)?, u64::get(from)?)) } else { None };
+    let id = if bool::get(from)? {
+        Some(log_id(u64::get(from)?, u64::get(from)?))
+    } else {
+        None
+    };
     Ok(StoredMembership::new(id, decode_membership(input)?))
 }
 
@@ -100,7 +112,10 @@ pub(crate) fn encode_membership(membership: &Membership) -> Bytes {
 
 fn put_membership(membership: &Membership, out: &mut BytesMut) {
     membership.get_joint_config().put(out);
-    let nodes: BTreeMap<u64, MemberInfo> = membership.nodes().map(|(id, info)| (*id, info.clone())).collect();
+    let nodes: BTreeMap<u64, MemberInfo> = membership
+        .nodes()
+        .map(|(id, info)| (*id, info.clone()))
+        .collect();
     nodes.put(out);
 }
 
@@ -115,7 +130,8 @@ pub(crate) fn decode_membership(mut input: Bytes) -> Result<Membership, Error> {
     if configs.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
     }
-    Membership::new(configs, nodes).map_err(|_| Error::Corrupt("a membership whose voters are not among its nodes"))
+    Membership::new(configs, nodes)
+        .map_err(|_| Error::Corrupt("a membership whose voters are not among its nodes"))
 }
 
 impl From<CodecError> for Error {
@@ -133,18 +149,37 @@ mod tests {
     fn membership() -> Membership {
         let peer = |port: u16| MemberInfo {
             name: format!("n{port}"),
-            peer_urls: vec![format!("http://127.0.0.1:{port}"), format!("http://ü:{port}")],
+            peer_urls: vec![
+                format!("http://127.0.0.1:{port}"),
+                format!("http://ü:{port}"),
+            ],
             client_urls: vec![format!("http://127.0.0.1:{port}/")],
             voting_role: VotingRole::Spare,
             newest_level: Level::new(port.into()),
         };
-        let nodes = BTreeMap::from([(1, peer(1)), (2, peer(2)), (u64::MAX, MemberInfo::default())]);
+        let nodes = BTreeMap::from([
+            (1, peer(1)),
+            (2, peer(2)),
+            (u64::MAX, MemberInfo::default()),
+        ]);
         Membership::new(vec![BTreeSet::from([1, 2]), BTreeSet::from([2])], nodes).unwrap()
     }
 
     fn waiting() -> Membership {
-        let voting_roles = [(1, VotingRole::Spare), (2, VotingRole::Learner), (3, VotingRole::Voter)];
-        let nodes = voting_roles.map(|(id, voting_role)| (id, MemberInfo { voting_role, ..MemberInfo::default() }));
+        let voting_roles = [
+            (1, VotingRole::Spare),
+            (2, VotingRole::Learner),
+            (3, VotingRole::Voter),
+        ];
+        let nodes = voting_roles.map(|(id, voting_role)| {
+            (
+                id,
+                MemberInfo {
+                    voting_role,
+                    ..MemberInfo::default()
+                },
+            )
+        });
         Membership::new(vec![BTreeSet::from([1])], BTreeMap::from(nodes)).unwrap()
     }
 
@@ -152,7 +187,13 @@ mod tests {
         let command = |bytes: &'static [u8]| Payload::Normal(Command(Bytes::from_static(bytes)));
         let memberships = [membership(), waiting()].map(Payload::Membership);
         let [first, second] = memberships;
-        [Payload::Blank, command(b""), command(b"\x02 looks like a membership"), first, second]
+        [
+            Payload::Blank,
+            command(b""),
+            command(b"\x02 looks like a membership"),
+            first,
+            second,
+        ]
     }
 
     #[test]
@@ -169,15 +210,22 @@ mod tests {
             StoredMembership::new(None, membership()),
             StoredMembership::new(Some(log_id(7, 9)), membership()),
         ] {
-            assert_eq!(decode_stored_membership(encode_stored_membership(&stored)).unwrap(), stored);
+            assert_eq!(
+                decode_stored_membership(encode_stored_membership(&stored)).unwrap(),
+                stored
+            );
         }
-        assert_eq!(decode_stored_membership(Bytes::new()).unwrap(), StoredMembership::default());
+        assert_eq!(
+            decode_stored_membership(Bytes::new()).unwrap(),
+            StoredMembership::default()
+        );
     }
 
     #[test]
     fn truncated_extended_and_unknown_forms_are_refused() {
         let payload = encode_payload(&Payload::Membership(membership()));
-        let stored = encode_stored_membership(&StoredMembership::new(Some(log_id(7, 9)), membership()));
+        let stored =
+            encode_stored_membership(&StoredMembership::new(Some(log_id(7, 9)), membership()));
         for length in 0..payload.len() {
             decode_payload(payload.slice(..length)).unwrap_err();
         }

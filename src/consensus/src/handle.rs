@@ -1,5 +1,6 @@
-//! The API for the crates above: proposals, linearizable reads, leadership, and membership. Each call is implemented in
-//! the file of its subject (`propose`, `read_index`, `members`, `transfer`, `ask_leader`).
+//! The API for the crates above: proposals, linearizable reads, leadership, and membership. Each
+//! call is implemented in the file of its subject (`propose`, `read_index`, `members`, `transfer`,
+//! `ask_leader`).
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
@@ -63,7 +64,8 @@ pub struct Shared {
     pub(crate) hash_source: OnceLock<Arc<dyn HashSource>>,
     pub(crate) report_source: OnceLock<Arc<dyn ReportSource>>,
     pub(crate) server: ServerMetrics,
-    /// Set when this member begins to stop. It must not get the leadership from another one that stops.
+    /// Set when this member begins to stop. It must not get the leadership from another one that
+    /// stops.
     pub(crate) is_stopping: AtomicBool,
 }
 
@@ -88,14 +90,14 @@ impl Deref for Handle {
     }
 }
 
-/// Raft status of this member. The numbers are read one after the other while the consensus runs, but always satisfy
-/// applied ≤ committed ≤ last.
+/// Raft status of this member. The numbers are read one after the other while the consensus runs,
+/// but always satisfy applied ≤ committed ≤ last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaftStatus {
     /// Its term.
     pub term: Term,
-    /// The leader, if it is known. None when this member has had no message from a leader for a while, or when it leads
-    /// and has had no answer from a quorum.
+    /// The leader, if it is known. None when this member has had no message from a leader for a
+    /// while, or when it leads and has had no answer from a quorum.
     pub leader: Option<MemberId>,
     /// Whether it is the leader.
     pub is_leader: bool,
@@ -113,7 +115,8 @@ impl Handle {
         self.is_stopping.store(true, Ordering::Relaxed);
     }
 
-    /// Observes the leadership. The value is a state, not an event: read it first, then wait for changes.
+    /// Observes the leadership. The value is a state, not an event: read it first, then wait for
+    /// changes.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
@@ -125,7 +128,8 @@ impl Handle {
         self.applied.maintained.clone()
     }
 
-    /// This member's term. Every response needs it, so it is cheaper than the whole [`Handle::status`].
+    /// This member's term. Every response needs it, so it is cheaper than the whole
+    /// [`Handle::status`].
     #[must_use]
     pub fn term(&self) -> Term {
         Term::new(self.server.borrow_watched().vote.leader_id().term)
@@ -134,8 +138,8 @@ impl Handle {
     /// The present status.
     #[must_use]
     pub fn status(&self) -> RaftStatus {
-        // `applied` is read first and `last` at the end, so each is at least the previous one. A reference to the
-        // metrics blocks openraft, so each is dropped with its statement.
+        // `applied` is read first and `last` at the end, so each is at least the previous one. A
+        // reference to the metrics blocks openraft, so each is dropped with its statement.
         let applied = self.applied.watermark.next().saturating_sub(1);
         let (term, state) = {
             let server = self.server.borrow_watched();
@@ -148,7 +152,10 @@ impl Handle {
         };
         let (committed, last) = {
             let data = self.leader_lease.data.borrow_watched();
-            (data.local_committed.map_or(0, |id| id.index), data.last_log.map_or(0, |id| id.index))
+            (
+                data.local_committed.map_or(0, |id| id.index),
+                data.last_log.map_or(0, |id| id.index),
+            )
         };
         let committed = committed.max(applied);
         RaftStatus {
@@ -176,7 +183,8 @@ impl Handle {
         machine::flush(&self.raft).await
     }
 
-    /// Whether a flush waits for space on the disk. If writes continue, this member will soon stop applying them.
+    /// Whether a flush waits for space on the disk. If writes continue, this member will soon stop
+    /// applying them.
     #[must_use]
     pub fn lacks_room(&self) -> bool {
         self.applied.flushed.borrow().lacks_room
@@ -187,14 +195,15 @@ impl Handle {
         self.leader_lease.data.borrow_watched().last_log
     }
 
-    /// Whether this member leads and others follow it, regardless of the entries that it has applied.
+    /// Whether this member leads and others follow it, regardless of the entries that it has
+    /// applied.
     pub(crate) fn is_followed(&self) -> bool {
         self.status().is_leader && self.leader_lease.has_quorum()
     }
 
-    /// Whether this member leads in `term`, and a quorum has confirmed it so recently that no other member can have
-    /// been elected. Then its own decisions, for example about the expiry of leases, are valid. A confirmation in
-    /// another term does not count.
+    /// Whether this member leads in `term`, and a quorum has confirmed it so recently that no other
+    /// member can have been elected. Then its own decisions, for example about the expiry of
+    /// leases, are valid. A confirmation in another term does not count.
     #[must_use]
     pub fn is_confirmed_leader_in(&self, term: Term) -> bool {
         *self.leadership.borrow() == Leadership::Leader { term } && self.leader_lease.has_quorum()

@@ -1,18 +1,20 @@
 //! Consensus by Raft. This is the only crate that depends on openraft.
 //!
-//! It owns the replicated log (`log`, over the crate `wal`), the single state machine that applies it (`apply`), and
-//! the tasks around both. The crates above propose commands and confirm linearizable reads through a [`Handle`]. Every
-//! applied batch goes to an [`ApplySink`].
+//! It owns the replicated log (`log`, over the crate `wal`), the single state machine that applies
+//! it (`apply`), and the tasks around both. The crates above propose commands and confirm
+//! linearizable reads through a [`Handle`]. Every applied batch goes to an [`ApplySink`].
 //!
-//! A reply means that the entry is on the disks of a quorum and applied here. A confirmed read includes every write
-//! answered before it. The error of a proposal shows whether the write may have happened. After a crash the log is
-//! replayed. openraft is configured in one place (`config`), because some of its defaults lose data.
+//! A reply means that the entry is on the disks of a quorum and applied here. A confirmed read
+//! includes every write answered before it. The error of a proposal shows whether the write may
+//! have happened. After a crash the log is replayed. openraft is configured in one place
+//! (`config`), because some of its defaults lose data.
 //!
-//! Every member accepts proposals and linearizable reads. A follower lets its leader decide, and answers from its own
-//! state.
+//! Every member accepts proposals and linearizable reads. A follower lets its leader decide, and
+//! answers from its own state.
 //!
-//! Other crates interpret commands (`state`), serve watches, expire leases ([`LeaseAuthority`]), and transport messages
-//! (`transport`). The owner ends the process after a fault, and deletes data that have become useless.
+//! Other crates interpret commands (`state`), serve watches, expire leases ([`LeaseAuthority`]),
+//! and transport messages (`transport`). The owner ends the process after a fault, and deletes data
+//! that have become useless.
 
 mod config;
 mod error;
@@ -59,7 +61,9 @@ pub use peers::key_hashes::{HashSource, KeysHash};
 pub use peers::metrics::{PeerMetrics, RaftMetrics, TransferMetrics};
 pub use peers::reports::ReportSource;
 pub use propose::PROPOSAL_BYTES_MAX;
-pub use proto::quoratepb::{DiskSpace, LeaseLife, ReportResponse as Report, SilentMember, TrafficStep};
+pub use proto::quoratepb::{
+    DiskSpace, LeaseLife, ReportResponse as Report, SilentMember, TrafficStep,
+};
 pub use runtime::{SimProcess, by_clock, in_sim_process, secret};
 pub use snapshot::recover::{OtherVoters, RecoveredState};
 pub use snapshot::refetch::open_state;

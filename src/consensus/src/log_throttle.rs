@@ -16,7 +16,8 @@ pub(crate) struct LogThrottle(Arc<Mutex<Option<Instant>>>);
 impl LogThrottle {
     /// Whether to log the warning now. It then counts as logged.
     pub(crate) fn is_due(&self) -> bool {
-        let (now, mut last) = (Instant::now(), self.0.lock());
+        let now = Instant::now();
+        let mut last = self.0.lock();
         let is_due = last.is_none_or(|last| now >= last + INTERVAL);
         if is_due {
             *last = Some(now);

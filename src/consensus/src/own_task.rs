@@ -1,7 +1,9 @@
 //! Waits for a permit, or for room in an inbox, that other clients also need.
 //!
-//! A future can be left unpolled: a gRPC stream sends its earlier answers while the next one waits, and its client may never read them. Such a
-//! future would get the permit and keep it. So a separate task waits in its place. A client can also hang up, so a separate task finishes work that holds a permit.
+//! A future can be left unpolled: a gRPC stream sends its earlier answers while the next one waits,
+//! and its client may never read them. Such a future would get the permit and keep it. So a
+//! separate task waits in its place. A client can also hang up, so a separate task finishes work
+//! that holds a permit.
 
 use std::future::pending;
 use std::panic::resume_unwind;
@@ -13,19 +15,27 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::SendError;
 use tokio::task::{JoinError, JoinSet};
 
-/// Sends a message to an inbox that clients share. Waits [in a separate task](in_own_task) if the inbox is full.
+/// Sends a message to an inbox that clients share. Waits [in a separate task](in_own_task) if the
+/// inbox is full.
 ///
 /// # Errors
 ///
 /// The inbox is closed.
-pub async fn send_to_shared<T: Send + 'static>(inbox: &mpsc::Sender<T>, message: T) -> Result<(), SendError<T>> {
-    let Err(refused) = inbox.try_send(message) else { return Ok(()) };
-    let (inbox, message) = (inbox.clone(), refused.into_inner());
+pub async fn send_to_shared<T: Send + 'static>(
+    inbox: &mpsc::Sender<T>,
+    message: T,
+) -> Result<(), SendError<T>> {
+    let Err(refused) = inbox.try_send(message) else {
+        return Ok(());
+    };
+    let inbox = inbox.clone();
+    let message = refused.into_inner();
     // On the heap, because each request has this future.
     Box::pin(in_own_task(async move { inbox.send(message).await })).await
 }
 
-/// Runs work that waits for a permit in a task of its own. Dropping the future ends the task. The output must not hold the permit.
+/// Runs work that waits for a permit in a task of its own. Dropping the future ends the task. The
+/// output must not hold the permit.
 ///
 /// # Panics
 ///
@@ -36,8 +46,11 @@ pub async fn in_own_task<T: Send + 'static>(work: impl Future<Output = T> + Send
     output_of(task.join_next().await.expect("the set has a task")).await
 }
 
-/// Runs `work` in the task of its caller. If the caller drops the future, a new task finishes the work and drops its output.
-pub fn uncancelled<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> impl Future<Output = T> {
+/// Runs `work` in the task of its caller. If the caller drops the future, a new task finishes the
+/// work and drops its output.
+pub fn uncancelled<T: Send + 'static>(
+    work: impl Future<Output = T> + Send + 'static,
+) -> impl Future<Output = T> {
     Uncancelled(Some(Box::pin(work)))
 }
 
@@ -47,7 +60,10 @@ impl<T: Send + 'static> Future for Uncancelled<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
-        let mut work = self.0.take().expect("a future is not polled after it was ready");
+        let mut work = self
+            .0
+            .take()
+            .expect("a future is not polled after it was ready");
         let output = work.as_mut().poll(context);
         self.0 = output.is_pending().then_some(work);
         output
@@ -62,7 +78,8 @@ impl<T: Send + 'static> Drop for Uncancelled<T> {
     }
 }
 
-/// Returns the output of a task, or continues its panic. Never returns if the runtime has cancelled the task, because the runtime stops then.
+/// Returns the output of a task, or continues its panic. Never returns if the runtime has cancelled
+/// the task, because the runtime stops then.
 pub async fn output_of<T>(ended: Result<T, JoinError>) -> T {
     match ended.map_err(JoinError::try_into_panic) {
         Ok(output) => output,
@@ -83,11 +100,19 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_sender_that_nobody_polls_keeps_no_room_in_an_inbox() {
         let (inbox, mut messages) = mpsc::channel(1);
-        send_to_shared(&inbox, 1).now_or_never().expect("the inbox has room").unwrap();
+        send_to_shared(&inbox, 1)
+            .now_or_never()
+            .expect("the inbox has room")
+            .unwrap();
         let mut unpolled = Box::pin(send_to_shared(&inbox, 2));
         assert!((&mut unpolled).now_or_never().is_none());
         assert_eq!(messages.recv().await, Some(1));
-        assert_eq!(timeout(Duration::from_secs(60), messages.recv()).await.unwrap(), Some(2));
+        assert_eq!(
+            timeout(Duration::from_secs(60), messages.recv())
+                .await
+                .unwrap(),
+            Some(2)
+        );
         assert_eq!(inbox.capacity(), 1);
         unpolled.await.unwrap();
     }

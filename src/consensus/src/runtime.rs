@@ -1,8 +1,9 @@
 //! Runtime of the consensus tasks: tokio, in simulations under the simulation's control.
 //!
-//! A simulation runs each member in a [`SimProcess`]. A task spawned in such a process belongs to it: its randomness
-//! comes from the seed of the process, it pauses with the process, and ends with it at any await, like the tasks of a
-//! killed process. Outside a simulation, as in every server, this is plain tokio with plain randomness.
+//! A simulation runs each member in a [`SimProcess`]. A task spawned in such a process belongs to
+//! it: its randomness comes from the seed of the process, it pauses with the process, and ends with
+//! it at any await, like the tasks of a killed process. Outside a simulation, as in every server,
+//! this is plain tokio with plain randomness.
 
 use std::future::{Future, poll_fn};
 use std::sync::Arc;
@@ -35,8 +36,8 @@ pub struct SimProcess {
 
 #[derive(Debug)]
 struct Shared {
-    /// State of the generator that seeds all others. Simulations have one thread, so the order of draws is
-    /// deterministic.
+    /// State of the generator that seeds all others. Simulations have one thread, so the order of
+    /// draws is deterministic.
     seed: AtomicU64,
     /// Speed of its clock, in thousandths of the true one.
     clock: u32,
@@ -63,8 +64,18 @@ impl SimProcess {
     /// Creates a process with a fast or slow clock: in thousandths of the true speed, above zero.
     #[must_use]
     pub fn with_clock(seed: u64, clock: u32) -> Self {
-        let tasks = Mutex::new(Tasks { forget_at: NOTED_MIN, ..Tasks::default() });
-        Self { shared: Arc::new(Shared { seed: AtomicU64::new(seed), clock, tasks, held_back: Mutex::default() }) }
+        let tasks = Mutex::new(Tasks {
+            forget_at: NOTED_MIN,
+            ..Tasks::default()
+        });
+        Self {
+            shared: Arc::new(Shared {
+                seed: AtomicU64::new(seed),
+                clock,
+                tasks,
+                held_back: Mutex::default(),
+            }),
+        }
     }
 
     /// Whether both are the same process.
@@ -73,25 +84,33 @@ impl SimProcess {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
 
-    /// Polls `future` in this process, except while the process is paused. The end of the process does not end it.
+    /// Polls `future` in this process, except while the process is paused. The end of the process
+    /// does not end it.
     pub fn run<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
-        let (process, mut future) = (self.clone(), Box::pin(future));
-        let polled = poll_fn(
-            move |context| {
-                if process.holds_back(context) { Poll::Pending } else { future.as_mut().poll(context) }
-            },
-        );
+        let process = self.clone();
+        let mut future = Box::pin(future);
+        let polled = poll_fn(move |context| {
+            if process.holds_back(context) {
+                Poll::Pending
+            } else {
+                future.as_mut().poll(context)
+            }
+        });
         PROCESS.scope(self.clone(), polled)
     }
 
-    /// Pauses this process, like SIGSTOP: time passes, but nothing in it is polled until [`Self::resume`].
+    /// Pauses this process, like SIGSTOP: time passes, but nothing in it is polled until
+    /// [`Self::resume`].
     pub fn pause(&self) {
         self.shared.held_back.lock().get_or_insert_default();
     }
 
-    /// Continues after [`Self::pause`]. The tasks that became ready meanwhile run in an order derived from the seed.
+    /// Continues after [`Self::pause`]. The tasks that became ready meanwhile run in an order
+    /// derived from the seed.
     pub fn resume(&self) {
-        let Some(mut held_back) = self.shared.held_back.lock().take() else { return };
+        let Some(mut held_back) = self.shared.held_back.lock().take() else {
+            return;
+        };
         held_back.shuffle(&mut SmallRng::seed_from_u64(self.draw()));
         held_back.into_iter().for_each(Waker::wake);
     }
@@ -122,8 +141,8 @@ impl SimProcess {
         handle
     }
 
-    /// Ends all tasks that were spawned in this process, and all later ones. They are dropped when the runtime polls
-    /// them next.
+    /// Ends all tasks that were spawned in this process, and all later ones. They are dropped when
+    /// the runtime polls them next.
     pub fn end(&self) {
         let noted = {
             let mut tasks = self.shared.tasks.lock();
@@ -136,14 +155,19 @@ impl SimProcess {
     /// The next seed: SplitMix64.
     fn draw(&self) -> u64 {
         const GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
-        let mut z = self.shared.seed.fetch_add(GAMMA, Ordering::Relaxed).wrapping_add(GAMMA);
+        let mut z = self
+            .shared
+            .seed
+            .fetch_add(GAMMA, Ordering::Relaxed)
+            .wrapping_add(GAMMA);
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         z ^ (z >> 31)
     }
 }
 
-/// Runs `future` in the simulated process of the caller, if there is one: for tasks that are spawned elsewhere.
+/// Runs `future` in the simulated process of the caller, if there is one: for tasks that are
+/// spawned elsewhere.
 pub fn in_sim_process<F: Future>(future: F) -> impl Future<Output = F::Output> {
     match PROCESS.try_with(SimProcess::clone) {
         Ok(process) => Either::Left(process.run(future)),
@@ -151,10 +175,13 @@ pub fn in_sim_process<F: Future>(future: F) -> impl Future<Output = F::Output> {
     }
 }
 
-/// The real time in which this process's clock advances by `time`. The two differ only in a simulation.
+/// The real time in which this process's clock advances by `time`. The two differ only in a
+/// simulation.
 #[must_use]
 pub fn by_clock(time: Duration) -> Duration {
-    PROCESS.try_with(|process| time * 1000 / process.shared.clock).unwrap_or(time)
+    PROCESS
+        .try_with(|process| time * 1000 / process.shared.clock)
+        .unwrap_or(time)
 }
 
 /// Secret random numbers. In a simulation they are derived from the seed of the process.
@@ -178,7 +205,8 @@ pub(crate) fn spawn<F>(future: F) -> JoinHandle<F::Output>
 where
     F: Future<Output: Send> + Send + 'static,
 {
-    // tokio's code for tasks is compiled once for each type of spawned future, so the types are erased.
+    // tokio's code for tasks is compiled once for each type of spawned future, so the types are
+    // erased.
     let future = future.boxed();
     match PROCESS.try_with(SimProcess::clone) {
         Ok(process) => process.spawn(future),
@@ -221,11 +249,17 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::sleep_until(deadline)
     }
 
-    fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> Self::Timeout<R, F> {
+    fn timeout<R, F: Future<Output = R> + Send>(
+        duration: Duration,
+        future: F,
+    ) -> Self::Timeout<R, F> {
         TokioRuntime::timeout(duration, future)
     }
 
-    fn timeout_at<R, F: Future<Output = R> + Send>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
+    fn timeout_at<R, F: Future<Output = R> + Send>(
+        deadline: Self::Instant,
+        future: F,
+    ) -> Self::Timeout<R, F> {
         TokioRuntime::timeout_at(deadline, future)
     }
 
@@ -241,7 +275,9 @@ impl AsyncRuntime for Runtime {
     }
 
     fn new(threads: usize) -> Self {
-        Self { tokio: TokioRuntime::new(threads) }
+        Self {
+            tokio: TokioRuntime::new(threads),
+        }
     }
 
     fn block_on<F, T>(&mut self, future: F) -> T
@@ -262,9 +298,17 @@ mod tests {
     async fn drawn() -> Vec<u64> {
         let mut drawn = vec![Runtime::thread_rng().random()];
         for _ in 0..3 {
-            drawn.push(Runtime::spawn(async { Runtime::thread_rng().random() }).await.unwrap());
+            drawn.push(
+                Runtime::spawn(async { Runtime::thread_rng().random() })
+                    .await
+                    .unwrap(),
+            );
         }
-        let config = openraft::Config { election_timeout_min: 1, election_timeout_max: 1 << 40, ..Default::default() };
+        let config = openraft::Config {
+            election_timeout_min: 1,
+            election_timeout_max: 1 << 40,
+            ..Default::default()
+        };
         drawn.push(config.new_rand_election_timeout::<Runtime>());
         drawn
     }
@@ -275,8 +319,15 @@ mod tests {
         let again = SimProcess::new(7).run(drawn()).await;
         let other = SimProcess::new(8).run(drawn()).await;
         assert_eq!(first, again);
-        assert!(first.iter().zip(&other).all(|(one, other)| one != other), "{first:?} {other:?}");
-        assert_ne!(drawn().await, drawn().await, "without a process it is not predictable");
+        assert!(
+            first.iter().zip(&other).all(|(one, other)| one != other),
+            "{first:?} {other:?}"
+        );
+        assert_ne!(
+            drawn().await,
+            drawn().await,
+            "without a process it is not predictable"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -306,7 +357,10 @@ mod tests {
         assert_eq!(count.recv().await, None, "a task outlived the process");
         assert!(started.await.unwrap_err().is_cancelled());
         assert_eq!(before.elapsed(), Duration::ZERO);
-        assert!(process.spawn(async {}).await.unwrap_err().is_cancelled(), "nothing begins after the end");
+        assert!(
+            process.spawn(async {}).await.unwrap_err().is_cancelled(),
+            "nothing begins after the end"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -319,7 +373,12 @@ mod tests {
         });
         tokio::task::yield_now().await;
         process.pause();
-        assert!(tokio::time::timeout(Duration::from_secs(5), &mut task).await.is_err(), "the paused task continued");
+        assert!(
+            tokio::time::timeout(Duration::from_secs(5), &mut task)
+                .await
+                .is_err(),
+            "the paused task continued"
+        );
         process.resume();
         assert!(task.await.unwrap() >= Duration::from_secs(5));
     }
@@ -327,7 +386,16 @@ mod tests {
     #[tokio::test]
     async fn a_clock_that_runs_fast_counts_a_second_in_less() {
         let process = SimProcess::with_clock(1, 1250);
-        assert_eq!(process.run(async { by_clock(Duration::from_secs(1)) }).await, Duration::from_millis(800));
-        assert_eq!(by_clock(Duration::from_secs(1)), Duration::from_secs(1), "outside a simulation the clock is exact");
+        assert_eq!(
+            process
+                .run(async { by_clock(Duration::from_secs(1)) })
+                .await,
+            Duration::from_millis(800)
+        );
+        assert_eq!(
+            by_clock(Duration::from_secs(1)),
+            Duration::from_secs(1),
+            "outside a simulation the clock is exact"
+        );
     }
 }

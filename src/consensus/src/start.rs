@@ -1,7 +1,8 @@
 //! Start of a member: open the log, compare the state with it, replay it, and take part.
 //!
-//! Refusals come in this order: contradictory settings, a log of another owner, a state that does not match the log.
-//! Nothing is written to a refused directory, except the repair of a torn end of its log.
+//! Refusals come in this order: contradictory settings, a log of another owner, a state that does
+//! not match the log. Nothing is written to a refused directory, except the repair of a torn end of
+//! its log.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -74,11 +75,11 @@ pub struct Started {
     pub peer: Arc<dyn Peer>,
 }
 
-/// Starts the consensus of this member on the caller's runtime, and returns when all entries committed before are
-/// applied again.
+/// Starts the consensus of this member on the caller's runtime, and returns when all entries
+/// committed before are applied again.
 ///
-/// The first start creates the log, and founds the cluster that `config` describes or waits for the leader of the one
-/// that it joins. Every later start checks that the log belongs to this member.
+/// The first start creates the log, and founds the cluster that `config` describes or waits for the
+/// leader of the one that it joins. Every later start checks that the log belongs to this member.
 ///
 /// # Errors
 ///
@@ -89,17 +90,40 @@ pub fn start(config: Config, parts: Parts) -> BoxFuture<'static, Result<Started,
 }
 
 async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
-    let Parts { machine, place, log, dialer, sink, on_fault } = parts;
+    let Parts {
+        machine,
+        place,
+        log,
+        dialer,
+        sink,
+        on_fault,
+    } = parts;
     let raft_config = Arc::new(config.raft()?);
     let fault = FaultReport::new(on_fault);
-    let identity = Owner { cluster: config.cluster, member: config.member };
-    if log.owner()?.is_none() && !config.members.is_empty() && !config.members.contains_key(&config.member) {
+    let identity = Owner {
+        cluster: config.cluster,
+        member: config.member,
+    };
+    if log.owner()?.is_none()
+        && !config.members.is_empty()
+        && !config.members.contains_key(&config.member)
+    {
         return Err(not_a_member());
     }
     let snapshots = SnapshotReceiver::new(place, log.execution());
-    let Storage { log, thread, machine, maintenance, applied } =
-        Storage::new(&config, identity, log, machine, sink, &fault)?;
-    let peers = Peers::new(identity, applied.roster.clone(), dialer, applied.metrics.clone());
+    let Storage {
+        log,
+        thread,
+        machine,
+        maintenance,
+        applied,
+    } = Storage::new(&config, identity, log, machine, sink, &fault)?;
+    let peers = Peers::new(
+        identity,
+        applied.roster.clone(),
+        dialer,
+        applied.metrics.clone(),
+    );
 
     // Entries after the state may remove this member.
     let was_in = applied.roster.has(config.member.get());
@@ -109,7 +133,9 @@ async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
     let mut tasks = Tasks::new(admission, thread, fault.clone());
     tasks.spawn("the state's maintenance", maintenance.run(tasks.phase()));
 
-    let (is_new, known_commit, mark) = (log.is_empty(), KnownCommit::default(), log.commit_mark());
+    let is_new = log.is_empty();
+    let known_commit = KnownCommit::default();
+    let mark = log.commit_mark();
     let heartbeat_pause = Arc::<AtomicBool>::default();
     let network = Network {
         peers: peers.clone(),
@@ -128,17 +154,38 @@ async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
 
     let log_retention = peers.log_retention().clone();
     log_retention.follow(raft.data_metrics());
-    let purge = purge(raft.clone(), applied.flushed.clone(), log_retention, config.kept_entries());
+    let purge = purge(
+        raft.clone(),
+        applied.flushed.clone(),
+        log_retention,
+        config.kept_entries(),
+    );
     tasks.spawn("the purge of the log", purge);
     let handle = serve(&config, &mut tasks, raft, peers, heartbeat_pause, applied);
     let (former, calls) = mpsc::channel(1);
-    let removal = RemovalTask { handle: handle.clone(), was_in, former: calls, fault: fault.clone() };
+    let removal = RemovalTask {
+        handle: handle.clone(),
+        was_in,
+        former: calls,
+        fault: fault.clone(),
+    };
     watch_members(&config, &mut tasks, removal);
     tasks.started(handle.clone());
-    let (metrics, roster) = (handle.applied.metrics.clone(), handle.applied.roster.clone());
-    let service = Service { handle: handle.clone(), known_commit, snapshots, former, fault };
+    let metrics = handle.applied.metrics.clone();
+    let roster = handle.applied.roster.clone();
+    let service = Service {
+        handle: handle.clone(),
+        known_commit,
+        snapshots,
+        former,
+        fault,
+    };
     let peer = Arc::new(CountedPeer::serving(Arc::new(service), metrics, roster));
-    Ok(Started { handle, tasks, peer })
+    Ok(Started {
+        handle,
+        tasks,
+        peer,
+    })
 }
 
 /// openraft's adapters, and our handles of them.
@@ -164,12 +211,22 @@ impl Storage {
         let execution = log.execution();
         let (log, thread) = LogStore::new(log, identity, flushed.clone(), fault.clone())?;
         log.reconcile(applied)?;
-        let (watermark, metrics, reader) = (Arc::new(Watermark::new(next(applied))), Metrics::new(), machine.reader());
+        let watermark = Arc::new(Watermark::new(next(applied)));
+        let metrics = Metrics::new();
+        let reader = machine.reader();
         let completions = log.completions.clone();
-        let (worker, maintenance) =
-            Maintenance::new(flushed_sender, completions, execution.clone(), metrics.clone(), fault.clone());
+        let (worker, maintenance) = Maintenance::new(
+            flushed_sender,
+            completions,
+            execution.clone(),
+            metrics.clone(),
+            fault.clone(),
+        );
         let parts = machine::Parts {
-            bounds: FlushBounds { entries: config.snapshot_count, bytes: config.snapshot_bytes },
+            bounds: FlushBounds {
+                entries: config.snapshot_count,
+                bytes: config.snapshot_bytes,
+            },
             maintenance: worker,
             log: log.writer.clone(),
             watermark: watermark.clone(),
@@ -188,7 +245,13 @@ impl Storage {
             watermark,
             metrics,
         };
-        Ok(Self { log, thread, machine, maintenance, applied })
+        Ok(Self {
+            log,
+            thread,
+            machine,
+            maintenance,
+            applied,
+        })
     }
 }
 
@@ -215,18 +278,32 @@ fn serve(
         blank_term: applied.blank_term.clone(),
         leader_lease: leader_lease.clone(),
         leadership: leadership_sender,
-        quorum: CheckQuorum::new(heartbeat_pause, config.election_timeout, config.heartbeat_pause()),
+        quorum: CheckQuorum::new(
+            heartbeat_pause,
+            config.election_timeout,
+            config.heartbeat_pause(),
+        ),
         tick: config.heartbeat,
     };
     tasks.spawn("the watch of the leadership", task.run());
     let (submissions, inbox) = mpsc::channel(SUBMISSION_INBOX);
-    let task = SubmissionTask { raft: raft.clone(), inbox };
+    let task = SubmissionTask {
+        raft: raft.clone(),
+        inbox,
+    };
     tasks.spawn_until_stopping("the submission of proposals", task.run());
     let (forwards, inbox) = mpsc::channel(FORWARD_INBOX);
-    let task = ForwardTask { peers: peers.clone(), inbox, leadership: leadership.clone() };
+    let task = ForwardTask {
+        peers: peers.clone(),
+        inbox,
+        leadership: leadership.clone(),
+    };
     tasks.spawn_until_stopping("the forwarding of proposals", task.run());
     let (keepalives, inbox) = mpsc::channel(KEEPALIVE_INBOX);
-    let task = KeepaliveTask { peers: peers.clone(), inbox };
+    let task = KeepaliveTask {
+        peers: peers.clone(),
+        inbox,
+    };
     tasks.spawn_until_stopping("the forwarding of keepalives", task.run());
     let (reads, inbox) = mpsc::channel(READ_INBOX);
     let shared = Shared {
@@ -250,9 +327,18 @@ fn serve(
         report_source: OnceLock::new(),
         is_stopping: AtomicBool::new(false),
     };
-    let handle = Handle { shared: Arc::new(shared) };
-    let confirmation = Confirmation { handle: handle.clone(), passed: 0 };
-    let task = ReadIndexTask { inbox, leadership: handle.leadership(), confirmation };
+    let handle = Handle {
+        shared: Arc::new(shared),
+    };
+    let confirmation = Confirmation {
+        handle: handle.clone(),
+        passed: 0,
+    };
+    let task = ReadIndexTask {
+        inbox,
+        leadership: handle.leadership(),
+        confirmation,
+    };
     tasks.spawn_until_stopping("the read-index loop", task.run());
     handle
 }
@@ -261,10 +347,17 @@ fn serve(
 fn watch_members(config: &Config, tasks: &mut Tasks, removal: RemovalTask) {
     let handle = removal.handle.clone();
     tasks.spawn_until_stopping("the watch of the membership", removal.run());
-    let task = ReachabilityTask { handle: handle.clone(), interval: config.answer_timeout() };
+    let task = ReachabilityTask {
+        handle: handle.clone(),
+        interval: config.answer_timeout(),
+    };
     tasks.spawn_until_stopping("the calls to the leader", task.run());
     let drops = config.reconfiguration.is_automatic && config.join_policy.is_authenticated;
-    let task = VotesTask { handle, interval: config.election_timeout.min(LOOK_INTERVAL_MAX), drops };
+    let task = VotesTask {
+        handle,
+        interval: config.election_timeout.min(LOOK_INTERVAL_MAX),
+        drops,
+    };
     tasks.spawn_until_stopping("the watch of the votes", task.run());
 }
 
@@ -276,18 +369,25 @@ pub(crate) fn not_a_member() -> Error {
 fn durable(machine: &Machine) -> Result<Option<Durable>, Error> {
     let (last, membership) = machine.applied();
     let membership = crate::format::decode_stored_membership(membership)?;
-    Ok(last.map(|last| Durable { last: raft_log_id(last), membership }))
+    Ok(last.map(|last| Durable {
+        last: raft_log_id(last),
+        membership,
+    }))
 }
 
-/// The very first start founds the cluster, like that of every founder, unless this member joins one. At a later start,
-/// the only voter of its cluster becomes a candidate at once, instead of at openraft's next tick.
+/// The very first start founds the cluster, like that of every founder, unless this member joins
+/// one. At a later start, the only voter of its cluster becomes a candidate at once, instead of at
+/// openraft's next tick.
 async fn begin(raft: &Raft, config: &Config, is_new: bool) -> Result<(), Error> {
     if is_new && config.members.is_empty() {
         return Ok(());
     }
     if is_new {
-        let members: BTreeMap<u64, MemberInfo> =
-            config.members.iter().map(|(member, info)| (member.get(), info.clone())).collect();
+        let members: BTreeMap<u64, MemberInfo> = config
+            .members
+            .iter()
+            .map(|(member, info)| (member.get(), info.clone()))
+            .collect();
         return match raft.initialize(members).await {
             // Another founder may have been faster, with the same members.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
@@ -296,10 +396,22 @@ async fn begin(raft: &Raft, config: &Config, is_new: bool) -> Result<(), Error> 
         };
     }
     // Read from Raft's state, because the metrics are empty before its first step.
-    let voters = raft.with_raft_state(|state| state.membership_state.effective().voter_ids().collect::<Vec<_>>()).await;
-    let is_sole_voter = voters.map_err(|fatal| Error::Stopped(fatal.to_string()))? == [config.member.get()];
+    let voters = raft
+        .with_raft_state(|state| {
+            state
+                .membership_state
+                .effective()
+                .voter_ids()
+                .collect::<Vec<_>>()
+        })
+        .await;
+    let is_sole_voter =
+        voters.map_err(|fatal| Error::Stopped(fatal.to_string()))? == [config.member.get()];
     if is_sole_voter {
-        raft.trigger().elect(false).await.map_err(|fatal| Error::Stopped(fatal.to_string()))?;
+        raft.trigger()
+            .elect(false)
+            .await
+            .map_err(|fatal| Error::Stopped(fatal.to_string()))?;
     }
     Ok(())
 }

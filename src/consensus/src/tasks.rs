@@ -1,4 +1,5 @@
-//! The tasks of the consensus and their shutdown. [`Tasks::shutdown`] awaits each; one that ends earlier is a fault.
+//! The tasks of the consensus and their shutdown. [`Tasks::shutdown`] awaits each; one that ends
+//! earlier is a fault.
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
@@ -19,8 +20,8 @@ use crate::propose::admission::Admission;
 use crate::types::Phase;
 use crate::{Error, runtime};
 
-/// Time for the proposals in progress and the last flush together. Entries that are not flushed then are replayed from
-/// the log.
+/// Time for the proposals in progress and the last flush together. Entries that are not flushed
+/// then are replayed from the log.
 const GRACE: Duration = Duration::from_secs(3);
 
 /// The part of that time for the transfer of the leadership.
@@ -66,8 +67,13 @@ impl Tasks {
     }
 
     /// Runs a task that must not end before the shutdown.
-    pub(crate) fn spawn(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        let (phase, fault) = (self.phase(), self.fault.clone());
+    pub(crate) fn spawn(
+        &mut self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let phase = self.phase();
+        let fault = self.fault.clone();
         self.running.push(runtime::spawn(async move {
             let ended = AssertUnwindSafe(task).catch_unwind().await;
             if ended.is_err() {
@@ -78,8 +84,13 @@ impl Tasks {
         }));
     }
 
-    /// Runs a task until the shutdown, which ends it at any await. The task must not end by itself either.
-    pub(crate) fn spawn_until_stopping(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+    /// Runs a task until the shutdown, which ends it at any await. The task must not end by itself
+    /// either.
+    pub(crate) fn spawn_until_stopping(
+        &mut self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
         let mut phase = self.phase();
         self.spawn(name, async move {
             tokio::select! {
@@ -90,14 +101,15 @@ impl Tasks {
         });
     }
 
-    /// Stops in reverse order. A leader hands over, so that the cluster continues without an election. Then new
-    /// proposals are refused, those in progress are answered, and the state is flushed, so that the next start has
-    /// nothing to replay. At last openraft, the tasks and the log's thread end. This takes at most about three seconds;
-    /// nothing runs afterwards.
+    /// Stops in reverse order. A leader hands over, so that the cluster continues without an
+    /// election. Then new proposals are refused, those in progress are answered, and the state is
+    /// flushed, so that the next start has nothing to replay. At last openraft, the tasks and the
+    /// log's thread end. This takes at most about three seconds; nothing runs afterwards.
     ///
     /// # Errors
     ///
-    /// [`Error::Log`] when the last writes to the log failed. Acknowledged entries are safe regardless.
+    /// [`Error::Log`] when the last writes to the log failed. Acknowledged entries are safe
+    /// regardless.
     pub fn shutdown(self) -> BoxFuture<'static, Result<(), Error>> {
         Box::pin(self.end())
     }

@@ -1,13 +1,15 @@
 //! All types of openraft's configuration, and the conversion between its log ids and the model's.
 //!
-//! `LeaderId` is the standard one: one leader per term, so that term and index identify an entry, as in the Raft paper
-//! and in etcd. openraft's default allows several leaders in one term.
+//! `LeaderId` is the standard one: one leader per term, so that term and index identify an entry,
+//! as in the Raft paper and in etcd. openraft's default allows several leaders in one term.
 
 use std::fmt;
 
 use bytes::Bytes;
 use model::{Level, LogIndex, Term};
-use openraft::alias::{CommittedLeaderIdOf, EntryOf, LogIdOf, StoredMembershipOf, VoteOf, WatchReceiverOf};
+use openraft::alias::{
+    CommittedLeaderIdOf, EntryOf, LogIdOf, StoredMembershipOf, VoteOf, WatchReceiverOf,
+};
 use openraft::metrics::{RaftDataMetrics, RaftServerMetrics};
 use openraft::raft::ClientWriteResult;
 use openraft::raft::responder::Responder;
@@ -39,7 +41,8 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
     type Payload = Payload;
-    type Entry = openraft::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Payload>;
+    type Entry =
+        openraft::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Payload>;
     type Responder<T>
         = Answer<T>
     where
@@ -68,7 +71,8 @@ impl fmt::Display for Command {
     }
 }
 
-/// Receives openraft's answer to a proposal, and keeps the proposal's place in the pipeline until then.
+/// Receives openraft's answer to a proposal, and keeps the proposal's place in the pipeline until
+/// then.
 pub(crate) struct Answer<T> {
     waiting: oneshot::Sender<Result<T, ProposeError>>,
     _place: Admitted,
@@ -89,7 +93,10 @@ impl<T: Send + 'static> Responder<TypeConfig, T> for Answer<T> {
 
 impl<T> Answer<T> {
     pub(crate) fn new(waiting: oneshot::Sender<Result<T, ProposeError>>, place: Admitted) -> Self {
-        Self { waiting, _place: place }
+        Self {
+            waiting,
+            _place: place,
+        }
     }
 
     /// Answers that the proposal was not submitted.
@@ -124,19 +131,22 @@ pub struct MemberInfo {
     pub client_urls: Vec<String>,
     /// Its eligibility to vote.
     pub voting_role: VotingRole,
-    /// Newest level that its build supports, as announced at its last start; 0 until it has started.
+    /// Newest level that its build supports, as announced at its last start; 0 until it has
+    /// started.
     pub newest_level: Level,
 }
 
 /// Eligibility of a member to vote. Raft's configuration has the present voters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum VotingRole {
-    /// A member that gets a vote when that makes the cluster stronger: a founder, or one that joined by itself.
+    /// A member that gets a vote when that makes the cluster stronger: a founder, or one that
+    /// joined by itself.
     #[default]
     Spare,
     /// A member that gets no vote unless an operator promotes it.
     Learner,
-    /// A member that gets a vote as soon as it has caught up: an operator has added it as a voter, or promoted it.
+    /// A member that gets a vote as soon as it has caught up: an operator has added it as a voter,
+    /// or promoted it.
     Voter,
 }
 
@@ -150,7 +160,10 @@ pub(crate) enum Phase {
 
 /// The model's id of an entry.
 pub(crate) fn model_log_id(id: RaftLogId) -> model::LogId {
-    model::LogId { term: Term::new(id.leader_id.term), index: LogIndex::new(id.index) }
+    model::LogId {
+        term: Term::new(id.leader_id.term),
+        index: LogIndex::new(id.index),
+    }
 }
 
 /// openraft's id of an entry.
@@ -175,5 +188,8 @@ pub(crate) fn from_wal(id: wal::LogId) -> RaftLogId {
 
 /// The write-ahead log's id of an entry.
 pub(crate) fn to_wal(id: RaftLogId) -> wal::LogId {
-    wal::LogId { term: id.leader_id.term, index: id.index }
+    wal::LogId {
+        term: id.leader_id.term,
+        index: id.index,
+    }
 }

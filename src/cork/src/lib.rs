@@ -1,15 +1,17 @@
 //! Corks a connection: all that one turn of its task writes is sent in one system call.
 //!
-//! hyper writes and flushes after every frame that it does not copy, several times for one message. On few cores these
-//! calls are half of the cost of a read. Here, writes stay in a buffer until the task has ended its turn, and all tasks
-//! that are ready now have had theirs. So requests that waited for the same sync or the same read index are answered
-//! one after the other, and their answers leave together. No write waits for a task that is not ready.
+//! hyper writes and flushes after every frame that it does not copy, several times for one message.
+//! On few cores these calls are half of the cost of a read. Here, writes stay in a buffer until the
+//! task has ended its turn, and all tasks that are ready now have had theirs. So requests that
+//! waited for the same sync or the same read index are answered one after the other, and their
+//! answers leave together. No write waits for a task that is not ready.
 //!
-//! hyper and [`Cork::run`] share the socket: hyper writes to [`Corked`], and [`Cork::run`] sends. A server's connection
-//! runs both in one task, so no task has to be woken, and the lock between them is never contended.
+//! hyper and [`Cork::run`] share the socket: hyper writes to [`Corked`], and [`Cork::run`] sends. A
+//! server's connection runs both in one task, so no task has to be woken, and the lock between them
+//! is never contended.
 //!
-//! [`Corked`] is one type for all kinds of streams. So each crate compiles hyper's code, which is generic over its
-//! stream, only once.
+//! [`Corked`] is one type for all kinds of streams. So each crate compiles hyper's code, which is
+//! generic over its stream, only once.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -53,9 +55,13 @@ pub struct Cork {
     has_yielded: bool,
 }
 
-/// Splits `stream` into a half that writes and a half that sends. An idle connection keeps up to `resting_bytes` of
-/// memory for its next turn. Where connections are few, this is the size of a usual turn.
-pub fn cork(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, resting_bytes: usize) -> (Corked, Cork) {
+/// Splits `stream` into a half that writes and a half that sends. An idle connection keeps up to
+/// `resting_bytes` of memory for its next turn. Where connections are few, this is the size of a
+/// usual turn.
+pub fn cork(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    resting_bytes: usize,
+) -> (Corked, Cork) {
     let buffered = Arc::new(Mutex::new(BufferedStream {
         stream: Box::new(stream),
         unsent: Vec::new(),
@@ -65,12 +71,18 @@ pub fn cork(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, restin
         writer: None,
         is_over: false,
     }));
-    (Corked(Arc::clone(&buffered)), Cork { buffered, has_yielded: false })
+    (
+        Corked(Arc::clone(&buffered)),
+        Cork {
+            buffered,
+            has_yielded: false,
+        },
+    )
 }
 
 impl Cork {
-    /// Runs `connection`, which writes to the other half, and sends its writes. `connection` must shut the stream down
-    /// before it ends.
+    /// Runs `connection`, which writes to the other half, and sends its writes. `connection` must
+    /// shut the stream down before it ends.
     ///
     /// # Errors
     ///
@@ -107,7 +119,11 @@ impl Cork {
         if buffered.is_over {
             return Poll::Ready(Ok(()));
         }
-        if !buffered.sender.as_ref().is_some_and(|sender| sender.will_wake(cx.waker())) {
+        if !buffered
+            .sender
+            .as_ref()
+            .is_some_and(|sender| sender.will_wake(cx.waker()))
+        {
             buffered.sender = Some(cx.waker().clone());
         }
         Poll::Pending
@@ -127,7 +143,8 @@ impl Drop for Corked {
 impl BufferedStream {
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.sent < self.unsent.len() {
-            let count = ready!(Pin::new(&mut self.stream).poll_write(cx, &self.unsent[self.sent..]))?;
+            let count =
+                ready!(Pin::new(&mut self.stream).poll_write(cx, &self.unsent[self.sent..]))?;
             if count == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -147,7 +164,11 @@ impl BufferedStream {
     }
 
     /// Takes the bytes that fit: at least one, unless the stream is full as well.
-    fn poll_write(&mut self, cx: &mut Context<'_>, bufs: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         if self.unsent.len() >= CORKED_BYTES_MAX && self.poll_send(cx)?.is_pending() {
             self.writer = Some(cx.waker().clone());
             return Poll::Pending;
@@ -170,13 +191,21 @@ impl BufferedStream {
 }
 
 impl AsyncRead for Corked {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0.lock().stream).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for Corked {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.0.lock().poll_write(cx, &[IoSlice::new(buf)])
     }
 
@@ -233,7 +262,11 @@ mod tests {
         let mut read = [0; 16];
         assert_eq!(peer.read(&mut read).await.expect("bytes"), 3);
         drop(answers);
-        connection.await.expect("no panic").expect("all was sent").expect("all was written");
+        connection
+            .await
+            .expect("no panic")
+            .expect("all was sent")
+            .expect("all was written");
     }
 
     #[tokio::test]
@@ -270,8 +303,16 @@ mod tests {
                 tokio::join!(cork.drive(writing), reading).1
             };
             read.expect("all was read");
-            assert!(received == sent, "{} bytes of {}", received.len(), sent.len());
-            assert!(buffered.lock().unsent.capacity() <= RESTING_BYTES, "memory is kept after a burst");
+            assert!(
+                received == sent,
+                "{} bytes of {}",
+                received.len(),
+                sent.len()
+            );
+            assert!(
+                buffered.lock().unsent.capacity() <= RESTING_BYTES,
+                "memory is kept after a burst"
+            );
         }
     }
 

@@ -1,7 +1,8 @@
 //! Child process that runs a user's command while this program holds a lock or a message for it.
 //!
-//! Outside a terminal, the command and its own child processes form a process group, and each signal goes to the whole group. In a terminal they
-//! stay in the foreground group, because only that group may read from the keyboard.
+//! Outside a terminal, the command and its own child processes form a process group, and each
+//! signal goes to the whole group. In a terminal they stay in the foreground group, because only
+//! that group may read from the keyboard.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -32,12 +33,28 @@ impl ChildProcess {
         if is_group {
             command.process_group(0);
         }
-        let program = command.as_std().get_program().to_string_lossy().into_owned();
-        let hint = if program.contains(' ') { "; for a command line, use: sh -c '...'" } else { "" };
+        let program = command
+            .as_std()
+            .get_program()
+            .to_string_lossy()
+            .into_owned();
+        let hint = if program.contains(' ') {
+            "; for a command line, use: sh -c '...'"
+        } else {
+            ""
+        };
         let failed = |error| Exit::failed(format!("{program}: {error}{hint}"));
         let child = command.kill_on_drop(true).spawn().map_err(failed)?;
-        let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
-        Ok(Self { child, pid, is_group, interrupts })
+        let pid = child
+            .id()
+            .and_then(|pid| i32::try_from(pid).ok())
+            .and_then(Pid::from_raw);
+        Ok(Self {
+            child,
+            pid,
+            is_group,
+            interrupts,
+        })
     }
 
     /// Waits until the command ends. SIGTERM, SIGHUP and SIGINT are forwarded to it.
@@ -54,8 +71,8 @@ impl ChildProcess {
         }
     }
 
-    /// Ends the command, because the lock or the message that it needs is lost. Another client can get it after `free_in`. The command ends before
-    /// that.
+    /// Ends the command, because the lock or the message that it needs is lost. Another client can
+    /// get it after `free_in`. The command ends before that.
     pub(crate) async fn stop(mut self, free_in: Duration) {
         self.send(Signal::TERM);
         let _ = timeout(GRACE.min(free_in / 10 * 9), self.child.wait()).await;
@@ -65,6 +82,10 @@ impl ChildProcess {
     /// Sends a signal to the command. Does nothing if the command has ended.
     fn send(&self, signal: Signal) {
         let Some(pid) = self.pid else { return };
-        let _ = if self.is_group { kill_process_group(pid, signal) } else { kill_process(pid, signal) };
+        let _ = if self.is_group {
+            kill_process_group(pid, signal)
+        } else {
+            kill_process(pid, signal)
+        };
     }
 }

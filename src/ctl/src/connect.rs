@@ -17,16 +17,26 @@ const UNHURRIED: Duration = Duration::from_secs(3600);
 pub(crate) fn config(global: &Global, command: &Command) -> Result<Config, Exit> {
     let unhurried = matches!(command, Command::Snapshot(_));
     let default = Config::at(global.endpoints.iter().cloned());
-    let token = global.auth_jwt_token.clone().filter(|token| !token.is_empty()).map(Token::from);
+    let token = global
+        .auth_jwt_token
+        .clone()
+        .filter(|token| !token.is_empty())
+        .map(Token::from);
     if token.is_some() && global.user.is_some() {
-        return Err(Exit::bad_args("--auth-jwt-token and --user exclude each other"));
+        return Err(Exit::bad_args(
+            "--auth-jwt-token and --user exclude each other",
+        ));
     }
     Ok(Config {
         user: credentials(global.user.as_deref(), global.password.as_deref())?,
         token,
         tls: tls(global)?,
         connect_timeout: global.dial_timeout,
-        request_timeout: if unhurried { UNHURRIED } else { global.command_timeout },
+        request_timeout: if unhurried {
+            UNHURRIED
+        } else {
+            global.command_timeout
+        },
         keep_alive_time: global.keepalive_time.max(KEEPALIVE_TIME_MIN),
         keep_alive_timeout: global.keepalive_timeout,
         request_bytes_max: or(global.max_request_bytes, default.request_bytes_max),
@@ -64,22 +74,33 @@ fn credentials(user: Option<&str>, password: Option<&str>) -> Result<Option<Cred
     if name.is_empty() {
         return Err(Exit::bad_args("user name is empty"));
     }
-    Ok(Some(Credentials { name: name.to_owned(), password }))
+    Ok(Some(Credentials {
+        name: name.to_owned(),
+        password,
+    }))
 }
 
 /// Asks for a password on the terminal.
 pub(crate) fn ask(prompt: &str) -> Result<String, Exit> {
-    rpassword::prompt_password(prompt).map_err(|error| Exit::bad_args(format!("failed to ask password: {error}")))
+    rpassword::prompt_password(prompt)
+        .map_err(|error| Exit::bad_args(format!("failed to ask password: {error}")))
 }
 
 fn tls(global: &Global) -> Result<Option<Tls>, Exit> {
     let files = [&global.cert, &global.key, &global.cacert].map(|file| file.as_deref());
-    let is_named =
-        global.endpoints.iter().any(|endpoint| endpoint.starts_with("https://") || endpoint.starts_with("unixs://"));
-    // Certificates must be valid for the domain: an attacker who forges its DNS records has no such certificate.
+    let is_named = global
+        .endpoints
+        .iter()
+        .any(|endpoint| endpoint.starts_with("https://") || endpoint.starts_with("unixs://"));
+    // Certificates must be valid for the domain: an attacker who forges its DNS records has no such
+    // certificate.
     let is_of_domain = !global.insecure_discovery && !global.discovery_srv.is_empty();
     let server_name = is_of_domain.then(|| global.discovery_srv.clone());
-    let checks = Tls { skip_verify: global.insecure_skip_tls_verify, server_name, ..Tls::default() };
+    let checks = Tls {
+        skip_verify: global.insecure_skip_tls_verify,
+        server_name,
+        ..Tls::default()
+    };
     let is_special = is_named && (checks.skip_verify || checks.server_name.is_some());
     Ok(tls_of(files, checks.clone())?.or(is_special.then_some(checks)))
 }
@@ -89,8 +110,14 @@ fn tls_of(files: [Option<&str>; 3], tls: Tls) -> Result<Option<Tls>, Exit> {
     let identity = match (cert, key) {
         (Some(cert), Some(key)) => Some((cert.into(), key.into())),
         (None, None) => None,
-        (Some(_), None) | (None, Some(_)) => return Err(Exit::bad_args("--cert and --key belong together")),
+        (Some(_), None) | (None, Some(_)) => {
+            return Err(Exit::bad_args("--cert and --key belong together"));
+        }
     };
     let is_wanted = identity.is_some() || cacert.is_some();
-    Ok(is_wanted.then(|| Tls { trusted_ca: cacert.map(Into::into), identity, ..tls }))
+    Ok(is_wanted.then(|| Tls {
+        trusted_ca: cacert.map(Into::into),
+        identity,
+        ..tls
+    }))
 }

@@ -12,15 +12,28 @@ pub(crate) async fn discovered(global: Global) -> Result<Global, Exit> {
     }
     let resolver = Resolver::of_machine().map_err(|error| Exit::failed(error.to_string()))?;
     let endpoints = endpoints(&global, &resolver).await?;
-    Ok(Global { endpoints, ..global })
+    Ok(Global {
+        endpoints,
+        ..global
+    })
 }
 
 /// Looks up the endpoints with TLS. With `--insecure-discovery`, also those without TLS.
 pub(crate) async fn endpoints(global: &Global, resolver: &Resolver) -> Result<Vec<String>, Exit> {
-    let (name, domain) = (global.discovery_srv_name.clone(), global.discovery_srv.clone());
-    let service = Service { kind: ServiceKind::Client, name, domain };
-    let schemes = if global.insecure_discovery { &[Scheme::Https, Scheme::Http][..] } else { &[Scheme::Https] };
-    let (mut endpoints, mut errors) = (Vec::new(), Vec::new());
+    let name = global.discovery_srv_name.clone();
+    let domain = global.discovery_srv.clone();
+    let service = Service {
+        kind: ServiceKind::Client,
+        name,
+        domain,
+    };
+    let schemes = if global.insecure_discovery {
+        &[Scheme::Https, Scheme::Http][..]
+    } else {
+        &[Scheme::Https]
+    };
+    let mut endpoints = Vec::new();
+    let mut errors = Vec::new();
     for scheme in schemes {
         match resolver.urls(&service, *scheme).await {
             Ok(urls) => endpoints.extend(urls),
@@ -30,6 +43,14 @@ pub(crate) async fn endpoints(global: &Global, resolver: &Resolver) -> Result<Ve
     if !endpoints.is_empty() {
         return Ok(endpoints);
     }
-    errors.extend(errors.is_empty().then(|| format!("the DNS records of {} show that it has no etcd", service.domain)));
-    Err(Exit::failed(format!("dns lookup errors: {}", errors.join(" and "))))
+    errors.extend(errors.is_empty().then(|| {
+        format!(
+            "the DNS records of {} show that it has no etcd",
+            service.domain
+        )
+    }));
+    Err(Exit::failed(format!(
+        "dns lookup errors: {}",
+        errors.join(" and ")
+    )))
 }

@@ -9,7 +9,8 @@ use etcd_client::{Error, Problem};
 /// Exit code if the subject of a command does not exist.
 const ABSENT: u8 = 7;
 
-/// Exit code if a lock was not free in time, or if no message came in time. timeout(1) has the same.
+/// Exit code if a lock was not free in time, or if no message came in time. timeout(1) has the
+/// same.
 const TOO_LATE: u8 = 124;
 
 /// Exit code for all other errors of a command that runs a user's program.
@@ -32,7 +33,11 @@ pub(crate) struct Exit {
 
 impl Exit {
     fn new(code: u8, text: impl Into<String>) -> Self {
-        Self { code, text: Some(text.into()), ..Self::default() }
+        Self {
+            code,
+            text: Some(text.into()),
+            ..Self::default()
+        }
     }
 
     /// The request failed.
@@ -82,7 +87,11 @@ impl Exit {
 
     /// A member refused a request of the REST API.
     fn refused(problem: &Problem) -> Self {
-        let errors = problem.document.get("errors").map(|errors| format!(": {errors}")).unwrap_or_default();
+        let errors = problem
+            .document
+            .get("errors")
+            .map(|errors| format!(": {errors}"))
+            .unwrap_or_default();
         let hint = if problem.code() == "rollout-active" {
             "; \"config rollout\" shows it, its action \"promote\" gives that release to all clients, and --abort-rollout withdraws it with its changes"
         } else {
@@ -109,22 +118,41 @@ impl Exit {
     /// Sets this program's exit codes apart from those of a user's program.
     pub(crate) fn beside_a_program(self) -> Self {
         let is_distinct = self.is_passed_on || matches!(self.code, TOO_LATE | BAD_ARGS);
-        if is_distinct { self } else { Self { code: BESIDE_A_PROGRAM, ..self } }
+        if is_distinct {
+            self
+        } else {
+            Self {
+                code: BESIDE_A_PROGRAM,
+                ..self
+            }
+        }
     }
 
     /// Takes over the exit code of a user's program. After a signal, it is that of a shell.
     pub(crate) fn of_status(status: ExitStatus) -> Result<(), Self> {
         let exit = match (status.code(), status.signal()) {
             (Some(0), _) => return Ok(()),
-            (Some(code), _) => Self::new(u8::try_from(code).unwrap_or(1), format!("exit status {code}")),
-            (None, signal) => Self::new(u8::try_from(128 + signal.unwrap_or(0)).unwrap_or(1), status.to_string()),
+            (Some(code), _) => Self::new(
+                u8::try_from(code).unwrap_or(1),
+                format!("exit status {code}"),
+            ),
+            (None, signal) => Self::new(
+                u8::try_from(128 + signal.unwrap_or(0)).unwrap_or(1),
+                status.to_string(),
+            ),
         };
-        Err(Self { is_passed_on: true, ..exit })
+        Err(Self {
+            is_passed_on: true,
+            ..exit
+        })
     }
 
     /// The command failed, and has already printed the reason.
     pub(crate) fn said() -> Self {
-        Self { code: 1, ..Self::default() }
+        Self {
+            code: 1,
+            ..Self::default()
+        }
     }
 }
 
@@ -135,8 +163,13 @@ impl From<Error> for Exit {
             Error::Problem(problem) => Self::refused(problem),
             // etcdctl logs in while it connects, so a refused login counts as a failed connection.
             Error::Config(_) | Error::LeaseExpired => Self::bad_connection(text),
-            Error::Answer { .. } if text.starts_with("etcdserver: authentication failed") => Self::bad_connection(text),
-            Error::TimedOut { .. } => Self { silence: Some(error.to_string()), ..Self::failed(text) },
+            Error::Answer { .. } if text.starts_with("etcdserver: authentication failed") => {
+                Self::bad_connection(text)
+            }
+            Error::TimedOut { .. } => Self {
+                silence: Some(error.to_string()),
+                ..Self::failed(text)
+            },
             _ => Self::failed(text),
         }
     }

@@ -19,8 +19,16 @@ impl Interrupts {
     pub(crate) fn watch() -> Result<Self, Exit> {
         let watch = |kind| signal(kind).map_err(|error| Exit::io(&error));
         // A handler would replace the setting of nohup, also for the user's program.
-        let hang_up = if ignores_hang_up() { None } else { Some(watch(SignalKind::hangup())?) };
-        Ok(Self { terminate: watch(SignalKind::terminate())?, interrupt: watch(SignalKind::interrupt())?, hang_up })
+        let hang_up = if ignores_hang_up() {
+            None
+        } else {
+            Some(watch(SignalKind::hangup())?)
+        };
+        Ok(Self {
+            terminate: watch(SignalKind::terminate())?,
+            interrupt: watch(SignalKind::interrupt())?,
+            hang_up,
+        })
     }
 
     /// Waits for the next of these signals.
@@ -43,5 +51,7 @@ impl Interrupts {
 fn ignores_hang_up() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 != 0)
+    ignored
+        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
+        .is_some_and(|mask| mask & 1 != 0)
 }

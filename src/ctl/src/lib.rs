@@ -1,8 +1,10 @@
-//! Command line of clients: etcdctl's commands, with its flags, `ETCDCTL_*` variables, outputs and exit codes. Under the name `quorate`, it also has
-//! commands for configurations, queues, schedules and sessions, and `lock` and `elect` use the same locks and elections as the REST API.
+//! Command line of clients: etcdctl's commands, with its flags, `ETCDCTL_*` variables, outputs and
+//! exit codes. Under the name `quorate`, it also has commands for configurations, queues, schedules
+//! and sessions, and `lock` and `elect` use the same locks and elections as the REST API.
 //!
-//! Outputs equal those of etcdctl 3.5 byte for byte, except etcdctl's log lines. `tests/it/etcdctl.rs` of the whole project compares the two. This
-//! crate parses arguments and prints answers. [`client`] sends the requests.
+//! Outputs equal those of etcdctl 3.5 byte for byte, except etcdctl's log lines.
+//! `tests/it/etcdctl.rs` of the whole project compares the two. This crate parses arguments and
+//! prints answers. [`client`] sends the requests.
 
 mod duration;
 mod exit;

@@ -1,5 +1,6 @@
-//! Namespaces of locks, elections and sessions. A lock has the same keys here as in the REST API (`src/rest/src/request/resource.rs`). So a lock from the
-//! command line and a lock from REST exclude each other.
+//! Namespaces of locks, elections and sessions. A lock has the same keys here as in the REST API
+//! (`src/rest/src/request/resource.rs`). So a lock from the command line and a lock from REST
+//! exclude each other.
 
 use clap::Arg;
 use etcd_client::pb::PutRequest;
@@ -39,13 +40,20 @@ impl Namespace {
 
     /// Returns the value of the flag, if the command has the flag.
     pub(crate) fn given(matches: &clap::ArgMatches) -> Option<Self> {
-        matches.subcommand()?.1.try_get_one::<Self>(FLAG).ok()?.cloned()
+        matches
+            .subcommand()?
+            .1
+            .try_get_one::<Self>(FLAG)
+            .ok()?
+            .cloned()
     }
 
     fn parse(text: &str) -> Result<Self, String> {
         let is_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
         let starts_well = text.starts_with(|first: char| first.is_ascii_alphanumeric());
-        if text == VERBATIM || starts_well && text.len() <= NAMESPACE_BYTES_MAX && text.bytes().all(is_word) {
+        if text == VERBATIM
+            || starts_well && text.len() <= NAMESPACE_BYTES_MAX && text.bytes().all(is_word)
+        {
             return Ok(Self(text.to_owned()));
         }
         Err(format!(
@@ -62,10 +70,15 @@ impl Namespace {
         format!("/v1/ns/{}", self.0)
     }
 
-    /// Returns the name of a lock or an election for etcd's lock API: the prefix of its keys. `folder` is `locks` or `elections`.
+    /// Returns the name of a lock or an election for etcd's lock API: the prefix of its keys.
+    /// `folder` is `locks` or `elections`.
     pub(crate) fn etcd_name(&self, folder: &str, name: &str) -> Result<String, Exit> {
         let is_dots = matches!(name, "." | "..");
-        if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) || is_dots {
+        if name.is_empty()
+            || name.len() > NAME_BYTES_MAX
+            || name.chars().any(char::is_control)
+            || is_dots
+        {
             return Err(Exit::bad_args(format!(
                 "a name has 1 to {NAME_BYTES_MAX} bytes, no control characters, and is neither '.' nor '..'"
             )));
@@ -78,12 +91,23 @@ impl Namespace {
                 "a name does not begin with \"/\"; for the one that etcdctl calls {name}, add: --ns -"
             )));
         }
-        Ok(format!("/{}/{folder}/{}", self.0, name.replace('%', "%25").replace('/', "%2F")))
+        Ok(format!(
+            "/{}/{folder}/{}",
+            self.0,
+            name.replace('%', "%25").replace('/', "%2F")
+        ))
     }
 
-    /// Returns the write that makes a lease a session of the namespace. `client` is the name that others see.
+    /// Returns the write that makes a lease a session of the namespace. `client` is the name that
+    /// others see.
     pub(crate) fn session_record(&self, lease: i64, client: &str) -> PutRequest {
         let record = json!({ "name": client });
-        PutRequest { lease, ..put(format!("/{}/_sessions/{lease:x}", self.0), record.to_string()) }
+        PutRequest {
+            lease,
+            ..put(
+                format!("/{}/_sessions/{lease:x}", self.0),
+                record.to_string(),
+            )
+        }
     }
 }

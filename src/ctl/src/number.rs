@@ -19,15 +19,21 @@ fn wrong(function: &str, text: &str, kind: &IntErrorKind) -> String {
         IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => "value out of range",
         _ => "invalid syntax",
     };
-    format!("strconv.{function}: parsing {}: {why}", crate::show::go_format::quoted(text.as_bytes()))
+    format!(
+        "strconv.{function}: parsing {}: {why}",
+        crate::show::go_format::quoted(text.as_bytes())
+    )
 }
 
 /// Parses the id of a lease, in hexadecimal.
 pub(crate) fn lease_id(text: &str) -> Result<i64, Exit> {
-    signed(text, 16).map_err(|error| Exit::bad_args(format!("bad lease ID arg ({error}), expecting ID in Hex")))
+    signed(text, 16)
+        .map_err(|error| Exit::bad_args(format!("bad lease ID arg ({error}), expecting ID in Hex")))
 }
 
 /// Parses the id of a member, in hexadecimal.
 pub(crate) fn member_id(text: &str) -> Result<u64, Exit> {
-    unsigned(text, 16).map_err(|error| Exit::bad_args(format!("bad member ID arg ({error}), expecting ID in Hex")))
+    unsigned(text, 16).map_err(|error| {
+        Exit::bad_args(format!("bad member ID arg ({error}), expecting ID in Hex"))
+    })
 }

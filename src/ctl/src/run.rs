@@ -1,4 +1,5 @@
-//! Entry point of the command line: parses the arguments, connects the client, runs the command, and returns the exit code.
+//! Entry point of the command line: parses the arguments, connects the client, runs the command,
+//! and returns the exit code.
 
 use std::process::ExitCode;
 
@@ -13,7 +14,8 @@ use crate::context::Context;
 use crate::discovery::discovered;
 use crate::exit::Exit;
 use crate::flags::{
-    Alarm, Auth, Check, Command, Completion, Ctl, ETCDCTL, Recipe, Snapshot, commands, parsed, with_command_first,
+    Alarm, Auth, Check, Command, Completion, Ctl, ETCDCTL, Recipe, Snapshot, commands, parsed,
+    with_command_first,
 };
 use crate::keys::{get, lease, lock, mirror, put, txn, watch};
 use crate::recipes::{configuration, queue, resource, schedule, session};
@@ -39,7 +41,13 @@ pub fn main(arguments: Vec<String>) -> ExitCode {
     let name = arguments.first().cloned().unwrap_or_default();
     let done = parse(&name, arguments).and_then(|ctl| {
         let passes_on = ctl.passes_on_exit_code();
-        execute(&name, ctl).map_err(|exit| if passes_on { exit.beside_a_program() } else { exit })
+        execute(&name, ctl).map_err(|exit| {
+            if passes_on {
+                exit.beside_a_program()
+            } else {
+                exit
+            }
+        })
     });
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -62,7 +70,11 @@ fn parse(name: &str, arguments: Vec<String>) -> Result<Ctl, Exit> {
         _ if name == ETCDCTL => Exit::failed(sentence(&error, name)),
         _ => Exit::bad_args(sentence(&error, name)),
     };
-    let matches = parsed(&commands(name).bin_name(name), with_command_first(arguments)).map_err(refused)?;
+    let matches = parsed(
+        &commands(name).bin_name(name),
+        with_command_first(arguments),
+    )
+    .map_err(refused)?;
     Ctl::of(&matches).map_err(|error| Exit::failed(error.to_string()))
 }
 
@@ -80,24 +92,41 @@ fn sentence(error: &clap::Error, name: &str) -> String {
         ErrorKind::InvalidSubcommand => {
             // The usage begins with the command to which the subcommand was given.
             let usage = context(ContextKind::Usage);
-            let words = usage.split_whitespace().skip(1).take_while(|word| !word.starts_with(['[', '<', '-']));
+            let words = usage
+                .split_whitespace()
+                .skip(1)
+                .take_while(|word| !word.starts_with(['[', '<', '-']));
             let group = words.collect::<Vec<_>>().join(" ");
             let group = if group.is_empty() { name } else { &group };
             let unknown = context(ContextKind::InvalidSubcommand);
             format!("unknown command {unknown:?} for {group:?}\nRun '{group} --help' for usage.")
         }
-        ErrorKind::MissingRequiredArgument => format!("missing: {}", context(ContextKind::InvalidArg)),
+        ErrorKind::MissingRequiredArgument => {
+            format!("missing: {}", context(ContextKind::InvalidArg))
+        }
         _ => {
             // The first paragraph. Its second line has the possible values.
             let text = error.to_string();
-            let lines = text.lines().map(str::trim).take_while(|line| !line.is_empty());
-            lines.collect::<Vec<_>>().join(" ").trim_start_matches("error: ").to_owned()
+            let lines = text
+                .lines()
+                .map(str::trim)
+                .take_while(|line| !line.is_empty());
+            lines
+                .collect::<Vec<_>>()
+                .join(" ")
+                .trim_start_matches("error: ")
+                .to_owned()
         }
     }
 }
 
 fn execute(name: &str, ctl: Ctl) -> Result<(), Exit> {
-    let Ctl { global, command, namespace, turn } = ctl;
+    let Ctl {
+        global,
+        command,
+        namespace,
+        turn,
+    } = ctl;
     match command {
         Command::Version => return version(name),
         Command::Completion(Completion { shell }) => {
@@ -117,10 +146,24 @@ fn execute(name: &str, ctl: Ctl) -> Result<(), Exit> {
         let out = Printer::new(&global.write_out, global.hex)?;
         let config = connect::config(&global, &command)?;
         let client = Client::new(config.clone()).map_err(Exit::from)?;
-        dispatch(Context { client, config, out, namespace, turn }, command).await
+        dispatch(
+            Context {
+                client,
+                config,
+                out,
+                namespace,
+                turn,
+            },
+            command,
+        )
+        .await
     });
     // etcdctl writes the reason to its log. This program has no log, so it prints the reason.
-    if let Err(Exit { silence: Some(reason), .. }) = &done {
+    if let Err(Exit {
+        silence: Some(reason),
+        ..
+    }) = &done
+    {
         eprintln!("{}: {reason}", global.endpoints.join(","));
     }
     // Does not wait for tasks: a pending read of stdin would delay the end.
@@ -157,7 +200,9 @@ pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), E
         Command::Check(Check::Perf(flags)) => check::perf(context, &flags).await,
         Command::Check(Check::Datascale(flags)) => check::datascale(context, &flags).await,
         Command::Recipe(Recipe::List { kinds }) => resource::list(context, &kinds).await,
-        Command::Recipe(Recipe::Unlock { name, reason }) => resource::unlock(context, &name, reason.as_deref()).await,
+        Command::Recipe(Recipe::Unlock { name, reason }) => {
+            resource::unlock(context, &name, reason.as_deref()).await
+        }
         Command::Recipe(Recipe::Config(task)) => configuration::run(context, &task).await,
         Command::Recipe(Recipe::Queue(task)) => queue::run(context, &task).await,
         Command::Recipe(Recipe::Schedule(task)) => schedule::run(context, &task).await,
@@ -168,6 +213,10 @@ pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), E
 
 /// Prints the version: etcdctl's if the program is called `etcdctl`, else that of this program.
 fn version(name: &str) -> Result<(), Exit> {
-    let version = if name == ETCDCTL { VERSION } else { env!("CARGO_PKG_VERSION") };
+    let version = if name == ETCDCTL {
+        VERSION
+    } else {
+        env!("CARGO_PKG_VERSION")
+    };
     write(format!("{name} version: {version}\nAPI version: {API_VERSION}\n").as_bytes())
 }

@@ -1,6 +1,8 @@
-//! Splits lines that a user types into words, as a shell does. Double quotes follow the rules of Go's strings, as in etcdctl.
+//! Splits lines that a user types into words, as a shell does. Double quotes follow the rules of
+//! Go's strings, as in etcdctl.
 
-/// Splits a line into words. None: a quotation mark is missing, or a quoted word has an invalid escape.
+/// Splits a line into words. None: a quotation mark is missing, or a quoted word has an invalid
+/// escape.
 pub(crate) fn split(line: &str) -> Option<Vec<String>> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
@@ -32,7 +34,11 @@ pub(crate) fn unquote(text: &str) -> Option<(String, &str)> {
     let mut word = Vec::new();
     while let Some((at, c)) = chars.next() {
         match c {
-            '"' => return String::from_utf8(word).ok().map(|word| (word, &text[at + 2..])),
+            '"' => {
+                return String::from_utf8(word)
+                    .ok()
+                    .map(|word| (word, &text[at + 2..]));
+            }
             '\\' => match chars.next()?.1 {
                 'n' => word.push(b'\n'),
                 't' => word.push(b'\t'),
@@ -62,5 +68,7 @@ fn push(word: &mut Vec<u8>, c: char) {
 }
 
 fn number(chars: &mut std::str::CharIndices<'_>, digits: usize, base: u32) -> Option<u32> {
-    (0..digits).try_fold(0_u32, |number, _| Some(number * base + chars.next()?.1.to_digit(base)?))
+    (0..digits).try_fold(0_u32, |number, _| {
+        Some(number * base + chars.next()?.1.to_digit(base)?)
+    })
 }

@@ -15,12 +15,17 @@ pub struct Space {
     pub total: u64,
 }
 
-/// Returns the space of the disk that contains `path`, or `None` if it is unknown, as on some file systems.
+/// Returns the space of the disk that contains `path`, or `None` if it is unknown, as on some file
+/// systems.
 #[must_use]
 pub fn space(path: &Path) -> Option<Space> {
     let disk = rustix::fs::statvfs(path).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-    Some(Space { free: bytes(disk.f_bavail), total: bytes(disk.f_blocks) }).filter(|space| space.total > 0)
+    Some(Space {
+        free: bytes(disk.f_bavail),
+        total: bytes(disk.f_blocks),
+    })
+    .filter(|space| space.total > 0)
 }
 
 /// Whether the disk of `path` has this many free bytes. True if that is unknown.

@@ -1,12 +1,12 @@
 //! Free space on disks (`disk_space.rs`), and deletion of large files in small steps.
 //!
-//! A deleted file occupies its space until its last handle is closed. Then the file system frees all of it at once. On
-//! a disk that is mounted with `-o discard`, as images of several clouds do, no sync succeeds meanwhile. So a caller
-//! opens a large file before it deletes it, and passes the handle to this crate. One thread of the process shortens
-//! such files step by step.
+//! A deleted file occupies its space until its last handle is closed. Then the file system frees
+//! all of it at once. On a disk that is mounted with `-o discard`, as images of several clouds do,
+//! no sync succeeds meanwhile. So a caller opens a large file before it deletes it, and passes the
+//! handle to this crate. One thread of the process shortens such files step by step.
 //!
-//! Measured on such a disk: the deletion of four files of 64 MiB delayed a sync by 70 to 87 ms each time. In steps of 4
-//! MiB with pauses, it delayed a sync by 4 to 7 ms.
+//! Measured on such a disk: the deletion of four files of 64 MiB delayed a sync by 70 to 87 ms each
+//! time. In steps of 4 MiB with pauses, it delayed a sync by 4 to 7 ms.
 //!
 //! No caller depends on it: when the process ends, the file system frees the rest.
 
@@ -46,20 +46,23 @@ enum Task {
     Search { search: Search, since: Instant },
 }
 
-/// Frees the space of a file in steps, after its last name is deleted. The handle must be open for writing, and the
-/// file must not be read after its deletion.
+/// Frees the space of a file in steps, after its last name is deleted. The handle must be open for
+/// writing, and the file must not be read after its deletion.
 pub fn file(file: File) {
     leave(Task::File(file));
 }
 
-/// Does the same for files that are not known yet. `search` is called repeatedly until it returns them, for at most ten
-/// minutes.
+/// Does the same for files that are not known yet. `search` is called repeatedly until it returns
+/// them, for at most ten minutes.
 pub fn found_by(search: impl FnMut() -> Option<Vec<File>> + Send + 'static) {
-    leave(Task::Search { search: Box::new(search), since: Instant::now() });
+    leave(Task::Search {
+        search: Box::new(search),
+        since: Instant::now(),
+    });
 }
 
-/// Removes a directory with its content, as [`fs::remove_dir_all`] does. The space of its large files is freed in
-/// steps.
+/// Removes a directory with its content, as [`fs::remove_dir_all`] does. The space of its large
+/// files is freed in steps.
 ///
 /// # Errors
 ///
@@ -79,7 +82,10 @@ fn open_files(path: &Path, files: &mut Vec<File>) -> io::Result<()> {
         let kind = entry.file_type()?;
         if kind.is_dir() {
             open_files(&entry.path(), files)?;
-        } else if kind.is_file() && files.len() < HANDLES_MAX && entry.metadata()?.len() > STEP_BYTES {
+        } else if kind.is_file()
+            && files.len() < HANDLES_MAX
+            && entry.metadata()?.len() > STEP_BYTES
+        {
             files.push(File::options().write(true).open(entry.path())?);
         }
     }
@@ -90,7 +96,9 @@ fn leave(task: Task) {
     static INBOX: OnceLock<Option<Sender<Task>>> = OnceLock::new();
     let inbox = INBOX.get_or_init(|| {
         let (sender, receiver) = channel();
-        let thread = thread::Builder::new().name("reclaim".to_owned()).spawn(move || run(&receiver));
+        let thread = thread::Builder::new()
+            .name("reclaim".to_owned())
+            .spawn(move || run(&receiver));
         thread.ok().map(|_detached| sender)
     });
     // If the thread could not start, the file is closed here, which frees it at once.
@@ -151,7 +159,10 @@ mod tests {
     fn wait_until_short(file: &File) {
         let begun = Instant::now();
         while file.metadata().unwrap().len() > STEP_BYTES {
-            assert!(begun.elapsed() < Duration::from_secs(60), "it keeps its space");
+            assert!(
+                begun.elapsed() < Duration::from_secs(60),
+                "it keeps its space"
+            );
             thread::sleep(PAUSE);
         }
     }
@@ -165,8 +176,10 @@ mod tests {
     #[test]
     fn a_file_is_shortened_once_it_is_deleted_and_not_before() {
         let directory = tempfile::tempdir().unwrap();
-        let (kept, gone) = (directory.path().join("kept"), directory.path().join("gone"));
-        let (kept_file, gone_file) = (create(&kept), create(&gone));
+        let kept = directory.path().join("kept");
+        let gone = directory.path().join("gone");
+        let kept_file = create(&kept);
+        let gone_file = create(&gone);
         file(kept_file.try_clone().unwrap());
         file(gone_file.try_clone().unwrap());
         fs::remove_file(&gone).unwrap();
@@ -181,7 +194,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("late");
         let late = create(&path);
-        let (mut looks, found) = (0, late.try_clone().unwrap());
+        let mut looks = 0;
+        let found = late.try_clone().unwrap();
         found_by(move || {
             looks += 1;
             (looks > 2).then(|| vec![found.try_clone().unwrap()])
@@ -193,13 +207,17 @@ mod tests {
     #[test]
     fn a_directory_is_removed_at_once_and_its_space_later() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, inner) = (directory.path().join("store"), directory.path().join("store/tables"));
+        let path = directory.path().join("store");
+        let inner = directory.path().join("store/tables");
         fs::create_dir_all(&inner).unwrap();
         let table = create(&inner.join("1"));
         fs::write(path.join("small"), "x").unwrap();
         remove_dir_all(&path).unwrap();
         assert!(!path.exists());
         wait_until_short(&table);
-        assert_eq!(remove_dir_all(&path).unwrap_err().kind(), io::ErrorKind::NotFound);
+        assert_eq!(
+            remove_dir_all(&path).unwrap_err().kind(),
+            io::ErrorKind::NotFound
+        );
     }
 }

@@ -2,13 +2,15 @@
 
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::{
-    AuthDisableRequest, AuthDisableResponse, AuthEnableRequest, AuthEnableResponse, AuthRoleAddRequest,
-    AuthRoleAddResponse, AuthRoleDeleteRequest, AuthRoleDeleteResponse, AuthRoleGetRequest, AuthRoleGetResponse,
-    AuthRoleGrantPermissionRequest, AuthRoleGrantPermissionResponse, AuthRoleListRequest, AuthRoleListResponse,
-    AuthRoleRevokePermissionRequest, AuthRoleRevokePermissionResponse, AuthStatusRequest, AuthStatusResponse,
-    AuthUserAddRequest, AuthUserAddResponse, AuthUserChangePasswordRequest, AuthUserChangePasswordResponse,
-    AuthUserDeleteRequest, AuthUserDeleteResponse, AuthUserGetRequest, AuthUserGetResponse, AuthUserGrantRoleRequest,
-    AuthUserGrantRoleResponse, AuthUserListRequest, AuthUserListResponse, AuthUserRevokeRoleRequest,
+    AuthDisableRequest, AuthDisableResponse, AuthEnableRequest, AuthEnableResponse,
+    AuthRoleAddRequest, AuthRoleAddResponse, AuthRoleDeleteRequest, AuthRoleDeleteResponse,
+    AuthRoleGetRequest, AuthRoleGetResponse, AuthRoleGrantPermissionRequest,
+    AuthRoleGrantPermissionResponse, AuthRoleListRequest, AuthRoleListResponse,
+    AuthRoleRevokePermissionRequest, AuthRoleRevokePermissionResponse, AuthStatusRequest,
+    AuthStatusResponse, AuthUserAddRequest, AuthUserAddResponse, AuthUserChangePasswordRequest,
+    AuthUserChangePasswordResponse, AuthUserDeleteRequest, AuthUserDeleteResponse,
+    AuthUserGetRequest, AuthUserGetResponse, AuthUserGrantRoleRequest, AuthUserGrantRoleResponse,
+    AuthUserListRequest, AuthUserListResponse, AuthUserRevokeRoleRequest,
     AuthUserRevokeRoleResponse,
 };
 
@@ -22,7 +24,10 @@ impl Client {
     /// As [`Self::put`].
     pub async fn auth_enable(&self) -> Result<AuthEnableResponse, Error> {
         let request = AuthEnableRequest {};
-        self.write(request, |channel, request| async move { AuthClient::new(channel).auth_enable(request).await }).await
+        self.write(request, |channel, request| async move {
+            AuthClient::new(channel).auth_enable(request).await
+        })
+        .await
     }
 
     /// Turns auth off.
@@ -32,8 +37,10 @@ impl Client {
     /// As [`Self::put`].
     pub async fn auth_disable(&self) -> Result<AuthDisableResponse, Error> {
         let request = AuthDisableRequest {};
-        self.write(request, |channel, request| async move { AuthClient::new(channel).auth_disable(request).await })
-            .await
+        self.write(request, |channel, request| async move {
+            AuthClient::new(channel).auth_disable(request).await
+        })
+        .await
     }
 
     /// Returns the status of auth, and the revision of its data.
@@ -43,7 +50,10 @@ impl Client {
     /// As [`Self::range`].
     pub async fn auth_status(&self) -> Result<AuthStatusResponse, Error> {
         let request = AuthStatusRequest {};
-        self.read(request, |channel, request| async move { AuthClient::new(channel).auth_status(request).await }).await
+        self.read(request, |channel, request| async move {
+            AuthClient::new(channel).auth_status(request).await
+        })
+        .await
     }
 
     /// Adds a user.
@@ -51,8 +61,14 @@ impl Client {
     /// # Errors
     ///
     /// As [`Self::put`].
-    pub async fn user_add(&self, request: AuthUserAddRequest) -> Result<AuthUserAddResponse, Error> {
-        self.write(request, |channel, request| async move { AuthClient::new(channel).user_add(request).await }).await
+    pub async fn user_add(
+        &self,
+        request: AuthUserAddRequest,
+    ) -> Result<AuthUserAddResponse, Error> {
+        self.write(request, |channel, request| async move {
+            AuthClient::new(channel).user_add(request).await
+        })
+        .await
     }
 
     /// Returns the roles of a user.
@@ -61,8 +77,13 @@ impl Client {
     ///
     /// As [`Self::range`].
     pub async fn user_get(&self, name: &str) -> Result<AuthUserGetResponse, Error> {
-        let request = AuthUserGetRequest { name: name.to_owned() };
-        self.read(request, |channel, request| async move { AuthClient::new(channel).user_get(request).await }).await
+        let request = AuthUserGetRequest {
+            name: name.to_owned(),
+        };
+        self.read(request, |channel, request| async move {
+            AuthClient::new(channel).user_get(request).await
+        })
+        .await
     }
 
     /// Lists the names of all users.
@@ -72,7 +93,10 @@ impl Client {
     /// As [`Self::range`].
     pub async fn user_list(&self) -> Result<AuthUserListResponse, Error> {
         let request = AuthUserListRequest {};
-        self.read(request, |channel, request| async move { AuthClient::new(channel).user_list(request).await }).await
+        self.read(request, |channel, request| async move {
+            AuthClient::new(channel).user_list(request).await
+        })
+        .await
     }
 
     /// Removes a user.
@@ -81,8 +105,13 @@ impl Client {
     ///
     /// As [`Self::put`].
     pub async fn user_delete(&self, name: &str) -> Result<AuthUserDeleteResponse, Error> {
-        let request = AuthUserDeleteRequest { name: name.to_owned() };
-        self.write(request, |channel, request| async move { AuthClient::new(channel).user_delete(request).await }).await
+        let request = AuthUserDeleteRequest {
+            name: name.to_owned(),
+        };
+        self.write(request, |channel, request| async move {
+            AuthClient::new(channel).user_delete(request).await
+        })
+        .await
     }
 
     /// Changes the password of a user.
@@ -94,10 +123,9 @@ impl Client {
         &self,
         request: AuthUserChangePasswordRequest,
     ) -> Result<AuthUserChangePasswordResponse, Error> {
-        self.write(
-            request,
-            |channel, request| async move { AuthClient::new(channel).user_change_password(request).await },
-        )
+        self.write(request, |channel, request| async move {
+            AuthClient::new(channel).user_change_password(request).await
+        })
         .await
     }
 
@@ -106,10 +134,19 @@ impl Client {
     /// # Errors
     ///
     /// As [`Self::put`].
-    pub async fn user_grant_role(&self, user: &str, role: &str) -> Result<AuthUserGrantRoleResponse, Error> {
-        let request = AuthUserGrantRoleRequest { user: user.to_owned(), role: role.to_owned() };
-        self.write(request, |channel, request| async move { AuthClient::new(channel).user_grant_role(request).await })
-            .await
+    pub async fn user_grant_role(
+        &self,
+        user: &str,
+        role: &str,
+    ) -> Result<AuthUserGrantRoleResponse, Error> {
+        let request = AuthUserGrantRoleRequest {
+            user: user.to_owned(),
+            role: role.to_owned(),
+        };
+        self.write(request, |channel, request| async move {
+            AuthClient::new(channel).user_grant_role(request).await
+        })
+        .await
     }
 
     /// Revokes a role from a user.
@@ -117,10 +154,19 @@ impl Client {
     /// # Errors
     ///
     /// As [`Self::put`].
-    pub async fn user_revoke_role(&self, user: &str, role: &str) -> Result<AuthUserRevokeRoleResponse, Error> {
-        let request = AuthUserRevokeRoleRequest { name: user.to_owned(), role: role.to_owned() };
-        self.write(request, |channel, request| async move { AuthClient::new(channel).user_revoke_role(request).await })
-            .await
+    pub async fn user_revoke_role(
+        &self,
+        user: &str,
+        role: &str,
+    ) -> Result<AuthUserRevokeRoleResponse, Error> {
+        let request = AuthUserRevokeRoleRequest {
+            name: user.to_owned(),
+            role: role.to_owned(),
+        };
+        self.write(request, |channel, request| async move {
+            AuthClient::new(channel).user_revoke_role(request).await
+        })
+        .await
     }
 
     /// Adds a role.
@@ -129,8 +175,13 @@ impl Client {
     ///
     /// As [`Self::put`].
     pub async fn role_add(&self, name: &str) -> Result<AuthRoleAddResponse, Error> {
-        let request = AuthRoleAddRequest { name: name.to_owned() };
-        self.write(request, |channel, request| async move { AuthClient::new(channel).role_add(request).await }).await
+        let request = AuthRoleAddRequest {
+            name: name.to_owned(),
+        };
+        self.write(request, |channel, request| async move {
+            AuthClient::new(channel).role_add(request).await
+        })
+        .await
     }
 
     /// Returns the permissions of a role.
@@ -139,8 +190,13 @@ impl Client {
     ///
     /// As [`Self::range`].
     pub async fn role_get(&self, role: &str) -> Result<AuthRoleGetResponse, Error> {
-        let request = AuthRoleGetRequest { role: role.to_owned() };
-        self.read(request, |channel, request| async move { AuthClient::new(channel).role_get(request).await }).await
+        let request = AuthRoleGetRequest {
+            role: role.to_owned(),
+        };
+        self.read(request, |channel, request| async move {
+            AuthClient::new(channel).role_get(request).await
+        })
+        .await
     }
 
     /// Lists the names of all roles.
@@ -150,7 +206,10 @@ impl Client {
     /// As [`Self::range`].
     pub async fn role_list(&self) -> Result<AuthRoleListResponse, Error> {
         let request = AuthRoleListRequest {};
-        self.read(request, |channel, request| async move { AuthClient::new(channel).role_list(request).await }).await
+        self.read(request, |channel, request| async move {
+            AuthClient::new(channel).role_list(request).await
+        })
+        .await
     }
 
     /// Removes a role.
@@ -159,8 +218,13 @@ impl Client {
     ///
     /// As [`Self::put`].
     pub async fn role_delete(&self, role: &str) -> Result<AuthRoleDeleteResponse, Error> {
-        let request = AuthRoleDeleteRequest { role: role.to_owned() };
-        self.write(request, |channel, request| async move { AuthClient::new(channel).role_delete(request).await }).await
+        let request = AuthRoleDeleteRequest {
+            role: role.to_owned(),
+        };
+        self.write(request, |channel, request| async move {
+            AuthClient::new(channel).role_delete(request).await
+        })
+        .await
     }
 
     /// Grants a permission to a role.
@@ -172,10 +236,11 @@ impl Client {
         &self,
         request: AuthRoleGrantPermissionRequest,
     ) -> Result<AuthRoleGrantPermissionResponse, Error> {
-        self.write(
-            request,
-            |channel, request| async move { AuthClient::new(channel).role_grant_permission(request).await },
-        )
+        self.write(request, |channel, request| async move {
+            AuthClient::new(channel)
+                .role_grant_permission(request)
+                .await
+        })
         .await
     }
 
@@ -188,10 +253,11 @@ impl Client {
         &self,
         request: AuthRoleRevokePermissionRequest,
     ) -> Result<AuthRoleRevokePermissionResponse, Error> {
-        self.write(
-            request,
-            |channel, request| async move { AuthClient::new(channel).role_revoke_permission(request).await },
-        )
+        self.write(request, |channel, request| async move {
+            AuthClient::new(channel)
+                .role_revoke_permission(request)
+                .await
+        })
         .await
     }
 }

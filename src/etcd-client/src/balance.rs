@@ -1,5 +1,5 @@
-//! Load balancing: chooses the member for each request. By default the members take turns. A sticky client stays with one member until it fails.
-//! Members that have just failed come last.
+//! Load balancing: chooses the member for each request. By default the members take turns. A sticky
+//! client stays with one member until it fails. Members that have just failed come last.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -39,29 +39,52 @@ pub(crate) struct Chosen {
 }
 
 impl Balance {
-    /// Prepares the connections. Each one opens with its first request. Must be called within a tokio runtime.
+    /// Prepares the connections. Each one opens with its first request. Must be called within a
+    /// tokio runtime.
     pub(crate) fn new(config: &Config) -> Result<Self, Error> {
         if config.endpoints.is_empty() {
             return Err(Error::Config("no endpoints are given".to_owned()));
         }
-        let members = config.endpoints.iter().map(|endpoint| target(endpoint, config)).collect::<Result<_, _>>()?;
+        let members = config
+            .endpoints
+            .iter()
+            .map(|endpoint| target(endpoint, config))
+            .collect::<Result<_, _>>()?;
         // Sticky clients begin at random members, so that they do not all load the same one.
-        let (next, step) = if config.is_sticky { (random().to_le_bytes()[0].into(), 0) } else { (0, 1) };
-        Ok(Self { members, next: AtomicUsize::new(next), step })
+        let (next, step) = if config.is_sticky {
+            (random().to_le_bytes()[0].into(), 0)
+        } else {
+            (0, 1)
+        };
+        Ok(Self {
+            members,
+            next: AtomicUsize::new(next),
+            step,
+        })
     }
 
     pub(crate) fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// Chooses the next member that has not failed recently. If all have, chooses the one whose failure is the oldest.
+    /// Chooses the next member that has not failed recently. If all have, chooses the one whose
+    /// failure is the oldest.
     pub(crate) fn choose(&self) -> Chosen {
         let first = self.next.fetch_add(self.step, Ordering::Relaxed);
         let now = Instant::now();
-        let order = (0..self.members.len()).map(|step| (first.wrapping_add(step)) % self.members.len());
-        let avoided = |number: &usize| self.members[*number].avoided_until.lock().filter(|until| *until > now);
+        let order =
+            (0..self.members.len()).map(|step| (first.wrapping_add(step)) % self.members.len());
+        let avoided = |number: &usize| {
+            self.members[*number]
+                .avoided_until
+                .lock()
+                .filter(|until| *until > now)
+        };
         let number = order.min_by_key(avoided).unwrap_or(0);
-        Chosen { number, channel: self.members[number].channel.clone() }
+        Chosen {
+            number,
+            channel: self.members[number].channel.clone(),
+        }
     }
 
     /// Records the failure of a member, so that the next requests go to others.
@@ -80,10 +103,16 @@ pub fn random() -> u64 {
 fn target(endpoint: &str, config: &Config) -> Result<Target, Error> {
     let dial = Dial::to(endpoint, config, &["h2"])?;
     let origin = dial.url.origin()?;
-    let endpoint = Endpoint::from_shared(format!("http://{}", origin.authority().map_or("", |a| a.as_str())))
-        .map_err(|error| Error::Config(format!("{endpoint:?}: {error}")))?
-        .origin(origin)
-        .http2_keep_alive_interval(config.keep_alive_time)
-        .keep_alive_timeout(config.keep_alive_timeout);
-    Ok(Target { channel: endpoint.connect_with_connector_lazy(dial), avoided_until: Mutex::new(None) })
+    let endpoint = Endpoint::from_shared(format!(
+        "http://{}",
+        origin.authority().map_or("", |a| a.as_str())
+    ))
+    .map_err(|error| Error::Config(format!("{endpoint:?}: {error}")))?
+    .origin(origin)
+    .http2_keep_alive_interval(config.keep_alive_time)
+    .keep_alive_timeout(config.keep_alive_timeout);
+    Ok(Target {
+        channel: endpoint.connect_with_connector_lazy(dial),
+        avoided_until: Mutex::new(None),
+    })
 }

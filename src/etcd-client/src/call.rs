@@ -1,4 +1,5 @@
-//! Sends a request until a member answers it: chooses members, adds the token, repeats failed attempts, and ends at the deadline.
+//! Sends a request until a member answers it: chooses members, adds the token, repeats failed
+//! attempts, and ends at the deadline.
 //!
 //! A request that could take effect twice is repeated only if no member can have received it.
 
@@ -64,15 +65,24 @@ impl Backoff {
     }
 
     pub(crate) async fn wait(&mut self) {
-        // A random part is subtracted, so that clients which lost the same member do not all call the next one at once.
-        sleep(self.0.mul_f32(1.0 - f32::from(random().to_le_bytes()[0]) / 512.0)).await;
+        // A random part is subtracted, so that clients which lost the same member do not all call
+        // the next one at once.
+        sleep(
+            self.0
+                .mul_f32(1.0 - f32::from(random().to_le_bytes()[0]) / 512.0),
+        )
+        .await;
         self.0 = (self.0 * 2).min(BACKOFF_MAX);
     }
 }
 
 impl Caller {
     pub(crate) fn new(config: Config) -> Result<Self, Error> {
-        Ok(Self { balance: Balance::new(&config)?, token: TokenCell::new(), config })
+        Ok(Self {
+            balance: Balance::new(&config)?,
+            token: TokenCell::new(),
+            config,
+        })
     }
 
     pub(crate) fn choose(&self) -> Chosen {
@@ -97,13 +107,20 @@ impl Caller {
     {
         let started = Instant::now();
         let waited = self.config.request_timeout;
-        let deadline = started.checked_add(waited).filter(|_| time_limit != TimeLimit::Endless);
-        let mut attempt = Attempt { deadline, waited, reason: None, is_sent: false };
+        let deadline = started
+            .checked_add(waited)
+            .filter(|_| time_limit != TimeLimit::Endless);
+        let mut attempt = Attempt {
+            deadline,
+            waited,
+            reason: None,
+            is_sent: false,
+        };
         let work = self.attempts(replay, &request, &send, &mut attempt);
         match deadline {
-            Some(deadline) if time_limit == TimeLimit::Request => {
-                timeout_at(deadline, work).await.unwrap_or_else(|_elapsed| Err(attempt.late()))
-            }
+            Some(deadline) if time_limit == TimeLimit::Request => timeout_at(deadline, work)
+                .await
+                .unwrap_or_else(|_elapsed| Err(attempt.late())),
             Some(_) | None => work.await,
         }
     }
@@ -125,8 +142,12 @@ impl Caller {
         loop {
             number += 1;
             let (request, generation) = attempt.in_time(self.signed(request.clone())).await?;
-            // After a pause of the process, this code can run before the timer of the deadline does.
-            if attempt.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            // After a pause of the process, this code can run before the timer of the deadline
+            // does.
+            if attempt
+                .deadline
+                .is_some_and(|deadline| Instant::now() >= deadline)
+            {
                 return Err(attempt.late());
             }
             let chosen = self.choose();
@@ -142,14 +163,18 @@ impl Caller {
             }
             match &failure {
                 Failure::Answer(status)
-                    if is_stale(status) && self.config.renews_tokens() && renewals < RENEWALS_MAX =>
+                    if is_stale(status)
+                        && self.config.renews_tokens()
+                        && renewals < RENEWALS_MAX =>
                 {
                     renewals += 1;
                     attempt.in_time(self.renew(generation)).await?;
                     continue;
                 }
                 Failure::NeverSent(_) => {}
-                Failure::Lost(_) | Failure::Answer(_) if replay != Replay::Unsafe && failure.is_passing() => {
+                Failure::Lost(_) | Failure::Answer(_)
+                    if replay != Replay::Unsafe && failure.is_passing() =>
+                {
                     attempt.is_sent |= replay == Replay::Once;
                 }
                 Failure::Lost(_) | Failure::Answer(_) => return Err(failure.into_error()),
@@ -182,18 +207,26 @@ impl Caller {
         }
         let Some(user) = &self.config.user else {
             if let Some(source) = &self.config.token {
-                let token = source.0().await.map_err(|error| Error::Config(format!("no access token: {error}")))?;
+                let token = source.0()
+                    .await
+                    .map_err(|error| Error::Config(format!("no access token: {error}")))?;
                 self.token.put(Some(sendable(token)?));
             }
             return Ok(());
         };
-        let ask = AuthenticateRequest { name: user.name.clone(), password: user.password.clone() };
+        let ask = AuthenticateRequest {
+            name: user.name.clone(),
+            password: user.password.clone(),
+        };
         let mut backoff = Backoff::new();
         let mut number = 0;
         loop {
             number += 1;
             let chosen = self.choose();
-            let failure = match AuthClient::new(chosen.channel.clone()).authenticate(ask.clone()).await {
+            let failure = match AuthClient::new(chosen.channel.clone())
+                .authenticate(ask.clone())
+                .await
+            {
                 Ok(answer) => {
                     self.token.put(Some(sendable(answer.into_inner().token)?));
                     return Ok(());
@@ -228,20 +261,28 @@ struct Attempt {
 impl Attempt {
     async fn in_time<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         match self.deadline {
-            Some(deadline) => timeout_at(deadline, work).await.unwrap_or_else(|_elapsed| Err(self.late())),
+            Some(deadline) => timeout_at(deadline, work)
+                .await
+                .unwrap_or_else(|_elapsed| Err(self.late())),
             None => work.await,
         }
     }
 
     fn late(&self) -> Error {
-        Error::TimedOut { waited: self.waited, reason: self.reason.clone(), is_sent: self.is_sent }
+        Error::TimedOut {
+            waited: self.waited,
+            reason: self.reason.clone(),
+            is_sent: self.is_sent,
+        }
     }
 }
 
 fn sendable(token: String) -> Result<MetadataValue<Ascii>, Error> {
-    MetadataValue::try_from(token).map_err(|_| Error::Config("the token has characters that cannot be sent".to_owned()))
+    MetadataValue::try_from(token)
+        .map_err(|_| Error::Config("the token has characters that cannot be sent".to_owned()))
 }
 
 fn is_switched_off(status: &Status) -> bool {
-    status.code() == Code::FailedPrecondition && status.message() == "etcdserver: authentication is not enabled"
+    status.code() == Code::FailedPrecondition
+        && status.message() == "etcdserver: authentication is not enabled"
 }

@@ -1,4 +1,5 @@
-//! Client of the etcd API: shared state, and the two rules for sending requests. Other files add the methods for each service.
+//! Client of the etcd API: shared state, and the two rules for sending requests. Other files add
+//! the methods for each service.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -10,7 +11,8 @@ use crate::call::{Caller, Replay, TimeLimit};
 use crate::namespace::Namespace;
 use crate::{Config, Error};
 
-/// Client of a cluster over the etcd v3 API. It is cheap to clone. Clones share their connections and their token.
+/// Client of a cluster over the etcd v3 API. It is cheap to clone. Clones share their connections
+/// and their token.
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) caller: Arc<Caller>,
@@ -18,23 +20,31 @@ pub struct Client {
 }
 
 impl Client {
-    /// Makes a client. Must be called within a tokio runtime. The client connects with its first request.
+    /// Makes a client. Must be called within a tokio runtime. The client connects with its first
+    /// request.
     ///
     /// # Errors
     ///
     /// [`Error::Config`]: an endpoint or a file of TLS cannot be used.
     pub fn new(config: Config) -> Result<Self, Error> {
         let namespace = Namespace::new(config.namespace.clone());
-        Ok(Self { caller: Arc::new(Caller::new(config)?), namespace })
+        Ok(Self {
+            caller: Arc::new(Caller::new(config)?),
+            namespace,
+        })
     }
 
-    /// Makes a client with the same settings for a single endpoint. Use it for requests to a certain member, such as its status.
+    /// Makes a client with the same settings for a single endpoint. Use it for requests to a
+    /// certain member, such as its status.
     ///
     /// # Errors
     ///
     /// As [`Self::new`].
     pub fn only(&self, endpoint: &str) -> Result<Self, Error> {
-        Self::new(Config { endpoints: vec![endpoint.to_owned()], ..self.caller.config.clone() })
+        Self::new(Config {
+            endpoints: vec![endpoint.to_owned()],
+            ..self.caller.config.clone()
+        })
     }
 
     /// Returns the endpoints of the client.
@@ -44,20 +54,32 @@ impl Client {
     }
 
     /// Sends a request that may be executed twice.
-    pub(crate) async fn read<Q, A, F>(&self, request: Q, send: impl Fn(Channel, Request<Q>) -> F) -> Result<A, Error>
+    pub(crate) async fn read<Q, A, F>(
+        &self,
+        request: Q,
+        send: impl Fn(Channel, Request<Q>) -> F,
+    ) -> Result<A, Error>
     where
         Q: Clone,
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        self.caller.call(Replay::Safe, TimeLimit::Request, request, send).await
+        self.caller
+            .call(Replay::Safe, TimeLimit::Request, request, send)
+            .await
     }
 
     /// Sends a request that must not be executed twice.
-    pub(crate) async fn write<Q, A, F>(&self, request: Q, send: impl Fn(Channel, Request<Q>) -> F) -> Result<A, Error>
+    pub(crate) async fn write<Q, A, F>(
+        &self,
+        request: Q,
+        send: impl Fn(Channel, Request<Q>) -> F,
+    ) -> Result<A, Error>
     where
         Q: Clone,
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        self.caller.call(Replay::Unsafe, TimeLimit::Request, request, send).await
+        self.caller
+            .call(Replay::Unsafe, TimeLimit::Request, request, send)
+            .await
     }
 }

@@ -2,8 +2,9 @@
 
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::{
-    MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse, MemberPromoteRequest,
-    MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest, MemberUpdateResponse,
+    MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
+    MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
+    MemberUpdateRequest, MemberUpdateResponse,
 };
 
 use crate::{Client, Error};
@@ -14,9 +15,14 @@ impl Client {
     /// # Errors
     ///
     /// As [`Self::range`].
-    pub async fn member_list(&self, request: MemberListRequest) -> Result<MemberListResponse, Error> {
-        self.read(request, |channel, request| async move { ClusterClient::new(channel).member_list(request).await })
-            .await
+    pub async fn member_list(
+        &self,
+        request: MemberListRequest,
+    ) -> Result<MemberListResponse, Error> {
+        self.read(request, |channel, request| async move {
+            ClusterClient::new(channel).member_list(request).await
+        })
+        .await
     }
 
     /// Adds a voter or a learner with its peer URLs.
@@ -25,8 +31,10 @@ impl Client {
     ///
     /// As [`Self::put`].
     pub async fn member_add(&self, request: MemberAddRequest) -> Result<MemberAddResponse, Error> {
-        self.write(request, |channel, request| async move { ClusterClient::new(channel).member_add(request).await })
-            .await
+        self.write(request, |channel, request| async move {
+            ClusterClient::new(channel).member_add(request).await
+        })
+        .await
     }
 
     /// Removes a member by its id.
@@ -36,8 +44,10 @@ impl Client {
     /// As [`Self::put`].
     pub async fn member_remove(&self, id: u64) -> Result<MemberRemoveResponse, Error> {
         let request = MemberRemoveRequest { id };
-        self.write(request, |channel, request| async move { ClusterClient::new(channel).member_remove(request).await })
-            .await
+        self.write(request, |channel, request| async move {
+            ClusterClient::new(channel).member_remove(request).await
+        })
+        .await
     }
 
     /// Changes the peer URLs of a member.
@@ -45,9 +55,14 @@ impl Client {
     /// # Errors
     ///
     /// As [`Self::put`].
-    pub async fn member_update(&self, request: MemberUpdateRequest) -> Result<MemberUpdateResponse, Error> {
-        self.write(request, |channel, request| async move { ClusterClient::new(channel).member_update(request).await })
-            .await
+    pub async fn member_update(
+        &self,
+        request: MemberUpdateRequest,
+    ) -> Result<MemberUpdateResponse, Error> {
+        self.write(request, |channel, request| async move {
+            ClusterClient::new(channel).member_update(request).await
+        })
+        .await
     }
 
     /// Makes a learner a voter.
@@ -57,7 +72,9 @@ impl Client {
     /// As [`Self::put`].
     pub async fn member_promote(&self, id: u64) -> Result<MemberPromoteResponse, Error> {
         let request = MemberPromoteRequest { id };
-        self.write(request, |channel, request| async move { ClusterClient::new(channel).member_promote(request).await })
-            .await
+        self.write(request, |channel, request| async move {
+            ClusterClient::new(channel).member_promote(request).await
+        })
+        .await
     }
 }

@@ -10,22 +10,26 @@ use bytes::Bytes;
 /// Settings of a [`Client`](crate::Client).
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Members to connect to: `HOST:PORT`, `http://HOST:PORT` or `https://HOST:PORT`. After a failure, requests prefer the other members for a
-    /// second.
+    /// Members to connect to: `HOST:PORT`, `http://HOST:PORT` or `https://HOST:PORT`. After a
+    /// failure, requests prefer the other members for a second.
     pub endpoints: Vec<String>,
     /// User that the client logs in as. None: requests have no token, unless `token` is set.
     pub user: Option<Credentials>,
-    /// Source of tokens if there is no `user`: a JSON Web Token of the cluster, or an access token of an external issuer.
+    /// Source of tokens if there is no `user`: a JSON Web Token of the cluster, or an access token
+    /// of an external issuer.
     pub token: Option<Token>,
     /// Settings of TLS. If they are set, an endpoint without a scheme is taken as `https`.
     pub tls: Option<Tls>,
-    /// Prefix that the client adds to each key in requests and removes from each key in answers. Empty: none.
+    /// Prefix that the client adds to each key in requests and removes from each key in answers.
+    /// Empty: none.
     pub namespace: Bytes,
     /// Timeout of a connection attempt.
     pub connect_timeout: Duration,
-    /// Timeout of a request, for all its attempts together. It does not limit watches and waits for a lock.
+    /// Timeout of a request, for all its attempts together. It does not limit watches and waits for
+    /// a lock.
     pub request_timeout: Duration,
-    /// Time without data after which a connection with open requests is pinged. Servers refuse pings more often than every 5 s.
+    /// Time without data after which a connection with open requests is pinged. Servers refuse
+    /// pings more often than every 5 s.
     pub keep_alive_time: Duration,
     /// Time without an answer to a ping after which the connection counts as lost.
     pub keep_alive_timeout: Duration,
@@ -33,9 +37,11 @@ pub struct Config {
     pub request_bytes_max: usize,
     /// Maximum size of a response in bytes.
     pub response_bytes_max: usize,
-    /// Makes members without a leader refuse watches, so that the client opens them at another member.
+    /// Makes members without a leader refuse watches, so that the client opens them at another
+    /// member.
     pub require_leader: bool,
-    /// Sends all requests to one member until it fails, and then to the next. By default, the members take turns.
+    /// Sends all requests to one member until it fails, and then to the next. By default, the
+    /// members take turns.
     pub is_sticky: bool,
 }
 
@@ -48,7 +54,8 @@ pub struct Credentials {
     pub password: String,
 }
 
-/// Source of the tokens in requests: a fixed text, or an async function. The function is called again when a member refuses the last token.
+/// Source of the tokens in requests: a fixed text, or an async function. The function is called
+/// again when a member refuses the last token.
 #[derive(Clone)]
 pub struct Token(pub(crate) Arc<dyn Fn() -> NewToken + Send + Sync>);
 
@@ -97,7 +104,8 @@ impl Config {
 }
 
 impl Token {
-    /// Makes a source from a function. The client calls it before the first request, and again each time a member refuses the last token.
+    /// Makes a source from a function. The client calls it before the first request, and again each
+    /// time a member refuses the last token.
     pub fn new<F>(source: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<String, BoxError>> + Send + 'static,
@@ -114,7 +122,9 @@ impl From<String> for Token {
 
 impl std::fmt::Debug for Credentials {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Credentials").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("Credentials")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }
 

@@ -32,20 +32,45 @@ pub(crate) struct Dial {
 }
 
 impl Dial {
-    /// Prepares connections to `endpoint`. `protocols` are the names of the application protocols in TLS (ALPN).
-    pub(crate) fn to(endpoint: &str, config: &Config, protocols: &'static [&'static str]) -> Result<Self, Error> {
-        let default = if config.tls.is_some() { Scheme::Https } else { Scheme::Http };
+    /// Prepares connections to `endpoint`. `protocols` are the names of the application protocols
+    /// in TLS (ALPN).
+    pub(crate) fn to(
+        endpoint: &str,
+        config: &Config,
+        protocols: &'static [&'static str],
+    ) -> Result<Self, Error> {
+        let default = if config.tls.is_some() {
+            Scheme::Https
+        } else {
+            Scheme::Http
+        };
         let url = Url::parse(endpoint, default)?;
         let settings = config.tls.clone().unwrap_or_default();
-        let tls = url.is_tls.then(|| connector(&settings, protocols)).transpose()?;
-        Ok(Self { url, tls, server_name: settings.server_name, timeout: config.connect_timeout })
+        let tls = url
+            .is_tls
+            .then(|| connector(&settings, protocols))
+            .transpose()?;
+        Ok(Self {
+            url,
+            tls,
+            server_name: settings.server_name,
+            timeout: config.connect_timeout,
+        })
     }
 
-    /// Connects within the timeout. tonic's own connect timeout is not used, because its error looks like the loss of an open connection.
+    /// Connects within the timeout. tonic's own connect timeout is not used, because its error
+    /// looks like the loss of an open connection.
     pub(crate) async fn connect(self) -> io::Result<Box<dyn Pipe>> {
         let waited = self.timeout;
-        let late = || io::Error::new(io::ErrorKind::TimedOut, format!("no connection within {waited:?}"));
-        timeout(waited, self.connect_in_time()).await.map_err(|_elapsed| late())?
+        let late = || {
+            io::Error::new(
+                io::ErrorKind::TimedOut,
+                format!("no connection within {waited:?}"),
+            )
+        };
+        timeout(waited, self.connect_in_time())
+            .await
+            .map_err(|_elapsed| late())?
     }
 
     async fn connect_in_time(self) -> io::Result<Box<dyn Pipe>> {
@@ -57,7 +82,9 @@ impl Dial {
                 Box::new(stream)
             }
         };
-        let Some(tls) = self.tls else { return Ok(stream) };
+        let Some(tls) = self.tls else {
+            return Ok(stream);
+        };
         let name = self.server_name.unwrap_or(self.url.host);
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
         Ok(Box::new(tls.connect(name, stream).await?))
@@ -71,7 +98,12 @@ fn connector(settings: &Tls, protocols: &'static [&'static str]) -> Result<Conne
         Some(path) => Trust::Authorities(path.clone()),
         None => Trust::Machine,
     };
-    let client = Client { identity: settings.identity.clone(), trust, policy: Policy::default(), protocols };
+    let client = Client {
+        identity: settings.identity.clone(),
+        trust,
+        policy: Policy::default(),
+        protocols,
+    };
     Connector::new(client).map_err(|error| Error::Config(error.to_string()))
 }
 

@@ -1,4 +1,5 @@
-//! Errors of requests. Each one shows the caller whether the request may have taken effect ([`Error::may_have_happened`]).
+//! Errors of requests. Each one shows the caller whether the request may have taken effect
+//! ([`Error::may_have_happened`]).
 
 use std::error::Error as _;
 use std::time::Duration;
@@ -57,14 +58,15 @@ pub enum Error {
     LockHeld {
         /// Path of the lock or the election, such as `locks/nightly`.
         name: String,
-        /// Name of the holder, or the id of its session if it has no name. None if the holder is unknown, for example because it has just released
-        /// the lock.
+        /// Name of the holder, or the id of its session if it has no name. None if the holder is
+        /// unknown, for example because it has just released the lock.
         holder: Option<String>,
     },
     /// This client no longer holds this lock or this election, such as `locks/nightly`.
     #[error("{0} is lost")]
     LockLost(String),
-    /// The first release of a configuration does not have the form that the client expects, or the client refused it.
+    /// The first release of a configuration does not have the form that the client expects, or the
+    /// client refused it.
     #[error("{0}")]
     NotApplied(String),
 }
@@ -79,7 +81,8 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Returns the stable code of the problem, such as `config-not-found`. Empty if the answer is not from a member.
+    /// Returns the stable code of the problem, such as `config-not-found`. Empty if the answer is
+    /// not from a member.
     #[must_use]
     pub fn code(&self) -> &str {
         self.document["code"].as_str().unwrap_or_default()
@@ -88,13 +91,19 @@ impl Problem {
     /// Returns the description for people.
     #[must_use]
     pub fn detail(&self) -> &str {
-        let detail = self.document["detail"].as_str().or(self.document.as_str()).filter(|text| !text.is_empty());
-        detail.or(self.status.canonical_reason()).unwrap_or("the answer has no text")
+        let detail = self.document["detail"]
+            .as_str()
+            .or(self.document.as_str())
+            .filter(|text| !text.is_empty());
+        detail
+            .or(self.status.canonical_reason())
+            .unwrap_or("the answer has no text")
     }
 }
 
 impl Error {
-    /// Whether a write with this error may have taken effect all the same. Read the key to find out.
+    /// Whether a write with this error may have taken effect all the same. Read the key to find
+    /// out.
     #[must_use]
     pub fn may_have_happened(&self) -> bool {
         match self {
@@ -102,7 +111,11 @@ impl Error {
             Self::TimedOut { is_sent, .. } => *is_sent,
             Self::Answer { code, .. } => matches!(
                 code,
-                Code::Unavailable | Code::Unknown | Code::Internal | Code::DeadlineExceeded | Code::Cancelled
+                Code::Unavailable
+                    | Code::Unknown
+                    | Code::Internal
+                    | Code::DeadlineExceeded
+                    | Code::Cancelled
             ),
             Self::Config(_)
             | Self::Compacted { .. }
@@ -116,7 +129,8 @@ impl Error {
         }
     }
 
-    /// Whether a member refused a request of the REST API with this code, such as `config-not-found`.
+    /// Whether a member refused a request of the REST API with this code, such as
+    /// `config-not-found`.
     #[must_use]
     pub fn is_problem(&self, code: &str) -> bool {
         matches!(self, Self::Problem(problem) if problem.code() == code)
@@ -125,11 +139,18 @@ impl Error {
     /// Returns the gRPC status code, if a member has answered.
     #[must_use]
     pub const fn code(&self) -> Option<Code> {
-        if let Self::Answer { code, .. } = self { Some(*code) } else { None }
+        if let Self::Answer { code, .. } = self {
+            Some(*code)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn answer(status: &Status) -> Self {
-        Self::Answer { code: status.code(), message: status.message().to_owned() }
+        Self::Answer {
+            code: status.code(),
+            message: status.message().to_owned(),
+        }
     }
 }
 
@@ -146,7 +167,9 @@ pub(crate) enum Failure {
 
 impl Failure {
     pub(crate) fn of(status: Status) -> Self {
-        let Some(source) = status.source() else { return Self::Answer(status) };
+        let Some(source) = status.source() else {
+            return Self::Answer(status);
+        };
         let mut cause = Some(source);
         let mut is_sent = true;
         let mut reason = source.to_string();
@@ -155,10 +178,15 @@ impl Failure {
             reason = error.to_string();
             cause = error.source();
         }
-        if is_sent { Self::Lost(reason) } else { Self::NeverSent(reason) }
+        if is_sent {
+            Self::Lost(reason)
+        } else {
+            Self::NeverSent(reason)
+        }
     }
 
-    /// Whether a retry can succeed, at another member or later. Only requests that may be executed twice are retried.
+    /// Whether a retry can succeed, at another member or later. Only requests that may be executed
+    /// twice are retried.
     pub(crate) fn is_passing(&self) -> bool {
         match self {
             Self::NeverSent(_) | Self::Lost(_) => true,

@@ -3,8 +3,8 @@
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
-    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
-    RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
+    PutResponse, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
 };
 use tonic::transport::Channel;
 
@@ -12,19 +12,24 @@ use crate::{Client, Error};
 
 impl Client {
     fn kv(&self) -> impl Fn(Channel) -> KvClient<Channel> + use<> {
-        let (request_max, response_max) = (self.caller.config.request_bytes_max, self.caller.config.response_bytes_max);
+        let request_max = self.caller.config.request_bytes_max;
+        let response_max = self.caller.config.response_bytes_max;
         move |channel| {
-            KvClient::new(channel).max_encoding_message_size(request_max).max_decoding_message_size(response_max)
+            KvClient::new(channel)
+                .max_encoding_message_size(request_max)
+                .max_decoding_message_size(response_max)
         }
     }
 
-    /// Reads keys. The read is linearizable unless `serializable` is set. It is repeated if a member is unavailable.
+    /// Reads keys. The read is linearizable unless `serializable` is set. It is repeated if a
+    /// member is unavailable.
     ///
     /// # Errors
     ///
     /// [`Error::Answer`], [`Error::TimedOut`].
     pub async fn range(&self, mut request: RangeRequest) -> Result<RangeResponse, Error> {
-        self.namespace.range(&mut request.key, &mut request.range_end);
+        self.namespace
+            .range(&mut request.key, &mut request.range_end);
         let kv = self.kv();
         let send = |channel, request| {
             let mut kv = kv(channel);
@@ -57,8 +62,12 @@ impl Client {
     /// # Errors
     ///
     /// As [`Self::put`].
-    pub async fn delete(&self, mut request: DeleteRangeRequest) -> Result<DeleteRangeResponse, Error> {
-        self.namespace.range(&mut request.key, &mut request.range_end);
+    pub async fn delete(
+        &self,
+        mut request: DeleteRangeRequest,
+    ) -> Result<DeleteRangeResponse, Error> {
+        self.namespace
+            .range(&mut request.key, &mut request.range_end);
         let kv = self.kv();
         let send = |channel, request| {
             let mut kv = kv(channel);
@@ -69,7 +78,8 @@ impl Client {
         Ok(response)
     }
 
-    /// Compares, then reads and writes, all at one revision. A transaction that only reads is repeated like a read.
+    /// Compares, then reads and writes, all at one revision. A transaction that only reads is
+    /// repeated like a read.
     ///
     /// # Errors
     ///
@@ -82,7 +92,11 @@ impl Client {
             let mut kv = kv(channel);
             async move { kv.txn(request).await }
         };
-        let mut response = if is_read { self.read(request, send).await? } else { self.write(request, send).await? };
+        let mut response = if is_read {
+            self.read(request, send).await?
+        } else {
+            self.write(request, send).await?
+        };
         self.namespace.strip_txn(&mut response);
         Ok(response)
     }

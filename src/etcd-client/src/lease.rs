@@ -1,14 +1,15 @@
 //! Requests for leases, and the task that renews a lease ([`KeepAlive`]).
 //!
-//! The task counts the TTL from the moment at which it sent the last answered renewal. So the client takes a lease as lost before the cluster ends
-//! it.
+//! The task counts the TTL from the moment at which it sent the last answered renewal. So the
+//! client takes a lease as lost before the cluster ends it.
 
 use std::time::Duration;
 
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
-    LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+    LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -30,7 +31,8 @@ const RENEWALS_PER_TTL: u32 = 3;
 /// Minimum interval of renewals.
 const PERIOD_MIN: Duration = Duration::from_millis(500);
 
-/// Handle of a task that renews a lease. After the handle is dropped, nothing renews the lease, and it expires after its TTL.
+/// Handle of a task that renews a lease. After the handle is dropped, nothing renews the lease, and
+/// it expires after its TTL.
 #[derive(Debug)]
 pub struct KeepAlive {
     state: watch::Receiver<State>,
@@ -52,8 +54,10 @@ impl Client {
     /// As [`Self::put`].
     pub async fn lease_grant(&self, ttl_secs: i64, id: i64) -> Result<LeaseGrantResponse, Error> {
         let request = LeaseGrantRequest { ttl: ttl_secs, id };
-        self.write(request, |channel, request| async move { LeaseClient::new(channel).lease_grant(request).await })
-            .await
+        self.write(request, |channel, request| async move {
+            LeaseClient::new(channel).lease_grant(request).await
+        })
+        .await
     }
 
     /// Ends a lease and deletes its keys.
@@ -63,8 +67,10 @@ impl Client {
     /// As [`Self::put`].
     pub async fn lease_revoke(&self, id: i64) -> Result<LeaseRevokeResponse, Error> {
         let request = LeaseRevokeRequest { id };
-        self.write(request, |channel, request| async move { LeaseClient::new(channel).lease_revoke(request).await })
-            .await
+        self.write(request, |channel, request| async move {
+            LeaseClient::new(channel).lease_revoke(request).await
+        })
+        .await
     }
 
     /// Returns the remaining time of a lease, in seconds. It is -1 if the lease does not exist.
@@ -72,10 +78,18 @@ impl Client {
     /// # Errors
     ///
     /// As [`Self::range`].
-    pub async fn lease_time_to_live(&self, request: LeaseTimeToLiveRequest) -> Result<LeaseTimeToLiveResponse, Error> {
-        let send = |channel, request| async move { LeaseClient::new(channel).lease_time_to_live(request).await };
+    pub async fn lease_time_to_live(
+        &self,
+        request: LeaseTimeToLiveRequest,
+    ) -> Result<LeaseTimeToLiveResponse, Error> {
+        let send = |channel, request| async move {
+            LeaseClient::new(channel).lease_time_to_live(request).await
+        };
         let mut response = self.read(request, send).await?;
-        response.keys.iter_mut().for_each(|key| self.namespace.strip(key));
+        response
+            .keys
+            .iter_mut()
+            .for_each(|key| self.namespace.strip(key));
         Ok(response)
     }
 
@@ -85,7 +99,8 @@ impl Client {
     ///
     /// As [`Self::range`].
     pub async fn leases(&self) -> Result<LeaseLeasesResponse, Error> {
-        let send = |channel, request| async move { LeaseClient::new(channel).lease_leases(request).await };
+        let send =
+            |channel, request| async move { LeaseClient::new(channel).lease_leases(request).await };
         self.read(LeaseLeasesRequest {}, send).await
     }
 
@@ -99,15 +114,26 @@ impl Client {
             let (metadata, extensions, message) = request.into_parts();
             let stream = tokio_stream::once(message);
             let request = tonic::Request::from_parts(metadata, extensions, stream);
-            let mut answers = LeaseClient::new(channel).lease_keep_alive(request).await?.into_inner();
-            let answer = answers.message().await?.ok_or_else(|| Status::unavailable("the stream ended"))?;
+            let mut answers = LeaseClient::new(channel)
+                .lease_keep_alive(request)
+                .await?
+                .into_inner();
+            let answer = answers
+                .message()
+                .await?
+                .ok_or_else(|| Status::unavailable("the stream ended"))?;
             Ok(tonic::Response::new(answer))
         };
         let answer = self.read(LeaseKeepAliveRequest { id }, send).await?;
-        if answer.ttl <= 0 { Err(Error::LeaseExpired) } else { Ok(answer) }
+        if answer.ttl <= 0 {
+            Err(Error::LeaseExpired)
+        } else {
+            Ok(answer)
+        }
     }
 
-    /// Starts a task that renews a lease three times within its TTL, at any member that answers. It ends when the returned handle is dropped.
+    /// Starts a task that renews a lease three times within its TTL, at any member that answers. It
+    /// ends when the returned handle is dropped.
     ///
     /// # Errors
     ///
@@ -119,18 +145,26 @@ impl Client {
         let period = (seconds(first.ttl) / RENEWALS_PER_TTL).max(PERIOD_MIN);
         let (report, mut state) = watch::channel(State::Renewed(first, expires));
         state.mark_changed();
-        let mut renewal = Renewal { client: self.clone(), id, period, expires, report };
+        let mut renewal = Renewal {
+            client: self.clone(),
+            id,
+            period,
+            expires,
+            report,
+        };
         let task = tokio::spawn(async move { renewal.run().await });
         Ok(KeepAlive { state, task })
     }
 }
 
 impl KeepAlive {
-    /// Waits for the next renewal, and returns it. If there were several since the last call, returns the newest.
+    /// Waits for the next renewal, and returns it. If there were several since the last call,
+    /// returns the newest.
     ///
     /// # Errors
     ///
-    /// The renewals have ended: [`Error::LeaseExpired`], also if no member has answered within the TTL; [`Error::Answer`].
+    /// The renewals have ended: [`Error::LeaseExpired`], also if no member has answered within the
+    /// TTL; [`Error::Answer`].
     ///
     /// # Cancel safety
     ///
@@ -144,8 +178,8 @@ impl KeepAlive {
         }
     }
 
-    /// Waits until the renewals end, or until a third of the TTL is left without a renewal. Returns the reason, and the earliest time at which the
-    /// lease can end.
+    /// Waits until the renewals end, or until a third of the TTL is left without a renewal. Returns
+    /// the reason, and the earliest time at which the lease can end.
     ///
     /// # Cancel safety
     ///
@@ -153,7 +187,9 @@ impl KeepAlive {
     pub async fn runs_out(&mut self) -> (Error, Instant) {
         loop {
             let (expires, margin) = match &*self.state.borrow_and_update() {
-                State::Renewed(response, expires) => (*expires, seconds(response.ttl) / RENEWALS_PER_TTL),
+                State::Renewed(response, expires) => {
+                    (*expires, seconds(response.ttl) / RENEWALS_PER_TTL)
+                }
                 State::Ended(error) => return (error.clone(), Instant::now()),
             };
             let renewed = timeout_at(expires - margin, self.state.changed()).await;
@@ -210,7 +246,8 @@ impl Renewal {
         }
     }
 
-    /// Renews the lease on one stream. Returns without an error if the stream fails, and with an error if the lease has ended.
+    /// Renews the lease on one stream. Returns without an error if the stream fails, and with an
+    /// error if the lease has ended.
     async fn renew_on_one_stream(&mut self) -> Result<(), Error> {
         let caller = &self.client.caller;
         let (requests, queue) = mpsc::channel(RENEWALS_QUEUED_MAX);
@@ -260,7 +297,8 @@ impl Renewal {
                     Err(status) => return Failed::Status(status),
                 },
                 _ = ticks.tick() => {
-                    // If the queue is full, the previous renewal is still unsent, and its answer is enough.
+                    // If the queue is full, the previous renewal is still unsent, and its answer is
+                    // enough.
                     if requests.try_send(LeaseKeepAliveRequest { id: self.id }).is_ok() {
                         sent = Instant::now();
                     }
@@ -279,7 +317,11 @@ enum Failed {
 const fn is_final(code: Code) -> bool {
     matches!(
         code,
-        Code::PermissionDenied | Code::InvalidArgument | Code::Unauthenticated | Code::Unimplemented | Code::NotFound
+        Code::PermissionDenied
+            | Code::InvalidArgument
+            | Code::Unauthenticated
+            | Code::Unimplemented
+            | Code::NotFound
     )
 }
 

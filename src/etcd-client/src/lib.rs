@@ -1,9 +1,11 @@
 //! Client of the etcd v3 API, for Quorate and etcd.
 //!
-//! [`Client`] takes several endpoints, and continues with another one if one fails. It repeats a request only if that is safe: a read if a member was
-//! unavailable, a write only if no member can have received it. Watches resume at the next revision. A task renews leases. The client gets a new token
-//! if the server refuses the old one. Each error shows whether the request may have taken effect ([`Error::may_have_happened`]). Requests and responses
-//! are etcd's protobuf messages ([`pb`]). [`request`] makes the common ones.
+//! [`Client`] takes several endpoints, and continues with another one if one fails. It repeats a
+//! request only if that is safe: a read if a member was unavailable, a write only if no member can
+//! have received it. Watches resume at the next revision. A task renews leases. The client gets a
+//! new token if the server refuses the old one. Each error shows whether the request may have taken
+//! effect ([`Error::may_have_happened`]). Requests and responses are etcd's protobuf messages
+//! ([`pb`]). [`request`] makes the common ones.
 //!
 //! ```no_run
 //! use quorate_etcd_client::{Client, Config, request};
@@ -22,8 +24,8 @@
 //! # }
 //! ```
 //!
-//! The client also sends requests to Quorate's REST API ([`Client::request`]). The crate `quorate-client` uses them for locks, elections,
-//! configurations, queues and schedules.
+//! The client also sends requests to Quorate's REST API ([`Client::request`]). The crate
+//! `quorate-client` uses them for locks, elections, configurations, queues and schedules.
 
 mod config;
 mod error;

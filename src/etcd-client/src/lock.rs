@@ -1,7 +1,9 @@
-//! Locks and elections over the etcd API, in the key layout of etcd's own clients. They also work with etcd servers.
+//! Locks and elections over the etcd API, in the key layout of etcd's own clients. They also work
+//! with etcd servers.
 //!
-//! A claim is a key `NAME/LEASE` with the lease of its session. The oldest claim holds the lock, or leads. The create revision of the key is the
-//! position in the queue, and the fencing token of the holder. A waiting client watches only the key before its own, so a release wakes one client.
+//! A claim is a key `NAME/LEASE` with the lease of its session. The oldest claim holds the lock, or
+//! leads. The create revision of the key is the position in the queue, and the fencing token of the
+//! holder. A waiting client watches only the key before its own, so a release wakes one client.
 
 use std::time::Duration;
 
@@ -12,13 +14,16 @@ use proto::etcdserverpb::{RangeRequest, ResponseHeader};
 use proto::mvccpb::event::EventType;
 use tokio::time::{Instant, sleep};
 
-use crate::request::{create_revision_is, delete, get, get_prefix, put, then_put, then_range, txn, watch};
+use crate::request::{
+    create_revision_is, delete, get, get_prefix, put, then_put, then_range, txn, watch,
+};
 use crate::{Client, Error, KeepAlive};
 
 /// Pause after a failed watch.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// A lease that a task renews, for claims. Call [`Session::end`], so that other clients need not wait until the lease expires.
+/// A lease that a task renews, for claims. Call [`Session::end`], so that other clients need not
+/// wait until the lease expires.
 #[derive(Debug)]
 pub struct Session {
     client: Client,
@@ -44,7 +49,11 @@ impl Session {
     pub async fn new(client: &Client, ttl_secs: i64) -> Result<Self, Error> {
         let lease = client.lease_grant(ttl_secs, 0).await?.id;
         let keep_alive = client.keep_alive(lease).await?;
-        Ok(Self { client: client.clone(), lease, keep_alive })
+        Ok(Self {
+            client: client.clone(),
+            lease,
+            keep_alive,
+        })
     }
 
     /// Returns the id of the lease.
@@ -53,7 +62,8 @@ impl Session {
         self.lease
     }
 
-    /// Waits until the lease is lost, and returns the reason. All claims of the session are lost then.
+    /// Waits until the lease is lost, and returns the reason. All claims of the session are lost
+    /// then.
     ///
     /// # Cancel safety
     ///
@@ -62,8 +72,9 @@ impl Session {
         self.keep_alive.lost().await
     }
 
-    /// Waits until the lease is lost, or until a third of its TTL is left without a renewal. Returns the reason, and the earliest time at which
-    /// another client can get the claims. Stop the protected work before that.
+    /// Waits until the lease is lost, or until a third of its TTL is left without a renewal.
+    /// Returns the reason, and the earliest time at which another client can get the claims. Stop
+    /// the protected work before that.
     ///
     /// # Cancel safety
     ///
@@ -82,14 +93,29 @@ impl Session {
         let key = Bytes::from([name, format!("/{:x}", self.lease).as_bytes()].concat());
         let mut place = put(key.clone(), value);
         place.lease = self.lease;
-        let request = txn([create_revision_is(key.clone(), 0)], [then_put(place)], [then_range(get(key.clone()))]);
+        let request = txn(
+            [create_revision_is(key.clone(), 0)],
+            [then_put(place)],
+            [then_range(get(key.clone()))],
+        );
         let response = self.client.txn(request).await?;
-        let found = match response.responses.first().and_then(|op| op.response.as_ref()) {
+        let found = match response
+            .responses
+            .first()
+            .and_then(|op| op.response.as_ref())
+        {
             Some(Response::ResponseRange(range)) => range.kvs.first().map(|kv| kv.create_revision),
             Some(_) | None => None,
         };
-        let revision = found.or(response.header.map(|header| header.revision)).unwrap_or_default();
-        Ok(Claim { client: self.client.clone(), prefix, key, revision })
+        let revision = found
+            .or(response.header.map(|header| header.revision))
+            .unwrap_or_default();
+        Ok(Claim {
+            client: self.client.clone(),
+            prefix,
+            key,
+            revision,
+        })
     }
 
     /// Ends the session and all of its claims.
@@ -110,7 +136,8 @@ impl Claim {
         &self.key
     }
 
-    /// Returns the create revision of the key. It is the fencing token while the claim holds the lock.
+    /// Returns the create revision of the key. It is the fencing token while the claim holds the
+    /// lock.
     #[must_use]
     pub const fn revision(&self) -> i64 {
         self.revision
@@ -133,15 +160,22 @@ impl Claim {
                 Some(kv) => self.wait_for_deletion(&kv.key, header.revision + 1).await?,
                 None => {
                     let own = self.client.range(get(self.key.clone())).await?;
-                    let holds = own.kvs.first().is_some_and(|kv| kv.create_revision == self.revision);
-                    return if holds { Ok(own.header.unwrap_or_default()) } else { Err(Error::ClaimLost) };
+                    let holds = own
+                        .kvs
+                        .first()
+                        .is_some_and(|kv| kv.create_revision == self.revision);
+                    return if holds {
+                        Ok(own.header.unwrap_or_default())
+                    } else {
+                        Err(Error::ClaimLost)
+                    };
                 }
             }
         }
     }
 
-    /// Waits until the key of the claim is gone, for example because an operator has broken the lock. The end of the session can come first:
-    /// [`Session::lost`].
+    /// Waits until the key of the claim is gone, for example because an operator has broken the
+    /// lock. The end of the session can come first: [`Session::lost`].
     ///
     /// # Cancel safety
     ///
@@ -154,7 +188,11 @@ impl Claim {
             }
             // The key may have been deleted, or only compacted.
             if let Ok(own) = self.client.range(get(self.key.clone())).await {
-                if own.kvs.first().is_none_or(|kv| kv.create_revision != self.revision) {
+                if own
+                    .kvs
+                    .first()
+                    .is_none_or(|kv| kv.create_revision != self.revision)
+                {
                     return;
                 }
                 from = own.header.map_or(from, |header| header.revision + 1);
@@ -196,7 +234,10 @@ impl Claim {
                 Err(Error::Compacted { .. }) => return Ok(()),
                 Err(error) => return Err(error),
             };
-            if events.iter().any(|event| event.r#type() == EventType::Delete) {
+            if events
+                .iter()
+                .any(|event| event.r#type() == EventType::Delete)
+            {
                 return Ok(());
             }
         }

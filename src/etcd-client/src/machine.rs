@@ -16,7 +16,8 @@ pub fn host_name() -> String {
     uname().nodename().to_string_lossy().into_owned()
 }
 
-/// Returns the time since the machine has started. It includes the time in which the machine was suspended. On Linux, tokio's clock does not.
+/// Returns the time since the machine has started. It includes the time in which the machine was
+/// suspended. On Linux, tokio's clock does not.
 #[must_use]
 pub fn uptime() -> Duration {
     clock_gettime(CLOCK).try_into().unwrap_or_default()

@@ -2,9 +2,9 @@
 
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{
-    AlarmRequest, AlarmResponse, DefragmentRequest, DefragmentResponse, DowngradeRequest, DowngradeResponse,
-    HashKvRequest, HashKvResponse, MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, SnapshotResponse,
-    StatusRequest, StatusResponse,
+    AlarmRequest, AlarmResponse, DefragmentRequest, DefragmentResponse, DowngradeRequest,
+    DowngradeResponse, HashKvRequest, HashKvResponse, MoveLeaderRequest, MoveLeaderResponse,
+    SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
 };
 
 use tonic::Streaming;
@@ -13,15 +13,18 @@ use crate::error::Failure;
 use crate::{Client, Error};
 
 impl Client {
-    /// Returns the status of a member: version, sizes, leader and Raft progress. Use [`Self::only`] to choose the member.
+    /// Returns the status of a member: version, sizes, leader and Raft progress. Use [`Self::only`]
+    /// to choose the member.
     ///
     /// # Errors
     ///
     /// As [`Self::range`].
     pub async fn status(&self) -> Result<StatusResponse, Error> {
         let request = StatusRequest {};
-        self.read(request, |channel, request| async move { MaintenanceClient::new(channel).status(request).await })
-            .await
+        self.read(request, |channel, request| async move {
+            MaintenanceClient::new(channel).status(request).await
+        })
+        .await
     }
 
     /// Returns a member's hash of all keys up to a revision (0: the newest).
@@ -31,8 +34,10 @@ impl Client {
     /// As [`Self::range`].
     pub async fn hash_kv(&self, revision: i64) -> Result<HashKvResponse, Error> {
         let request = HashKvRequest { revision };
-        self.read(request, |channel, request| async move { MaintenanceClient::new(channel).hash_kv(request).await })
-            .await
+        self.read(request, |channel, request| async move {
+            MaintenanceClient::new(channel).hash_kv(request).await
+        })
+        .await
     }
 
     /// Makes a member free the unused space of its store.
@@ -42,8 +47,10 @@ impl Client {
     /// As [`Self::put`].
     pub async fn defragment(&self) -> Result<DefragmentResponse, Error> {
         let request = DefragmentRequest {};
-        self.write(request, |channel, request| async move { MaintenanceClient::new(channel).defragment(request).await })
-            .await
+        self.write(request, |channel, request| async move {
+            MaintenanceClient::new(channel).defragment(request).await
+        })
+        .await
     }
 
     /// Lists alarms, or raises or clears one.
@@ -52,8 +59,10 @@ impl Client {
     ///
     /// As [`Self::put`].
     pub async fn alarm(&self, request: AlarmRequest) -> Result<AlarmResponse, Error> {
-        self.write(request, |channel, request| async move { MaintenanceClient::new(channel).alarm(request).await })
-            .await
+        self.write(request, |channel, request| async move {
+            MaintenanceClient::new(channel).alarm(request).await
+        })
+        .await
     }
 
     /// Transfers leadership to another member. Only the leader accepts this request.
@@ -63,10 +72,9 @@ impl Client {
     /// As [`Self::put`].
     pub async fn move_leader(&self, target_id: u64) -> Result<MoveLeaderResponse, Error> {
         let request = MoveLeaderRequest { target_id };
-        self.write(
-            request,
-            |channel, request| async move { MaintenanceClient::new(channel).move_leader(request).await },
-        )
+        self.write(request, |channel, request| async move {
+            MaintenanceClient::new(channel).move_leader(request).await
+        })
         .await
     }
 
@@ -76,12 +84,15 @@ impl Client {
     ///
     /// As [`Self::put`].
     pub async fn downgrade(&self, request: DowngradeRequest) -> Result<DowngradeResponse, Error> {
-        self.write(request, |channel, request| async move { MaintenanceClient::new(channel).downgrade(request).await })
-            .await
+        self.write(request, |channel, request| async move {
+            MaintenanceClient::new(channel).downgrade(request).await
+        })
+        .await
     }
 }
 
-/// Stream of a snapshot file, in parts. All parts come from one member. If that member fails, the caller must start again.
+/// Stream of a snapshot file, in parts. All parts come from one member. If that member fails, the
+/// caller must start again.
 #[derive(Debug)]
 pub struct Snapshot(Streaming<SnapshotResponse>);
 
@@ -92,7 +103,9 @@ impl Client {
     ///
     /// As [`Self::range`].
     pub async fn snapshot(&self) -> Result<Snapshot, Error> {
-        let send = |channel, request| async move { MaintenanceClient::new(channel).snapshot(request).await };
+        let send = |channel, request| async move {
+            MaintenanceClient::new(channel).snapshot(request).await
+        };
         self.read(SnapshotRequest {}, send).await.map(Snapshot)
     }
 }
@@ -104,6 +117,9 @@ impl Snapshot {
     ///
     /// [`Error::Answer`]; [`Error::Interrupted`]: the file is incomplete.
     pub async fn next(&mut self) -> Result<Option<SnapshotResponse>, Error> {
-        self.0.message().await.map_err(|status| Failure::of(status).into_error())
+        self.0
+            .message()
+            .await
+            .map_err(|status| Failure::of(status).into_error())
     }
 }

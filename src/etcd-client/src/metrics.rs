@@ -1,4 +1,5 @@
-//! Request for the metrics of a member. Members serve them over HTTP/1 on the port for clients, so the request uses a separate connection.
+//! Request for the metrics of a member. Members serve them over HTTP/1 on the port for clients, so
+//! the request uses a separate connection.
 
 use bytes::Bytes;
 use http::header::HOST;
@@ -17,38 +18,62 @@ use crate::{Client, Error};
 const METRICS_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 impl Client {
-    /// Returns the metrics of the first endpoint, in Prometheus's text format. Use [`Self::only`] to choose another endpoint.
+    /// Returns the metrics of the first endpoint, in Prometheus's text format. Use [`Self::only`]
+    /// to choose another endpoint.
     ///
     /// # Errors
     ///
-    /// [`Error::Answer`] if the member cannot be reached or has no metrics at this endpoint; [`Error::TimedOut`].
+    /// [`Error::Answer`] if the member cannot be reached or has no metrics at this endpoint;
+    /// [`Error::TimedOut`].
     pub async fn metrics(&self) -> Result<String, Error> {
         let config = &self.caller.config;
         let endpoint = config.endpoints.first().map_or("", String::as_str);
         let dial = Dial::to(endpoint, config, &["http/1.1"])?;
         let waited = config.request_timeout;
-        timeout(waited, fetch(dial)).await.unwrap_or(Err(Error::TimedOut { waited, reason: None, is_sent: false }))
+        timeout(waited, fetch(dial))
+            .await
+            .unwrap_or(Err(Error::TimedOut {
+                waited,
+                reason: None,
+                is_sent: false,
+            }))
     }
 }
 
 async fn fetch(dial: Dial) -> Result<String, Error> {
     let origin = dial.url.origin()?;
-    let host = origin.authority().map_or("", |authority| authority.as_str());
-    let request = Request::get("/metrics").header(HOST, host).body(Empty::<Bytes>::new()).map_err(unavailable)?;
+    let host = origin
+        .authority()
+        .map_or("", |authority| authority.as_str());
+    let request = Request::get("/metrics")
+        .header(HOST, host)
+        .body(Empty::<Bytes>::new())
+        .map_err(unavailable)?;
     let stream = dial.connect().await.map_err(unavailable)?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(unavailable)?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
+        .await
+        .map_err(unavailable)?;
     // The connection ends with this call. If it fails, so does the request.
     let mut connections = JoinSet::new();
     connections.spawn(connection);
     let response = sender.send_request(request).await.map_err(unavailable)?;
     if response.status() != StatusCode::OK {
-        return Err(unavailable(format!("/metrics is answered with {}", response.status())));
+        return Err(unavailable(format!(
+            "/metrics is answered with {}",
+            response.status()
+        )));
     }
-    let body = Limited::new(response.into_body(), METRICS_BYTES_MAX).collect().await.map_err(unavailable)?;
+    let body = Limited::new(response.into_body(), METRICS_BYTES_MAX)
+        .collect()
+        .await
+        .map_err(unavailable)?;
     String::from_utf8(body.to_bytes().into()).map_err(unavailable)
 }
 
 /// Makes the gRPC error for an unavailable member.
 fn unavailable(reason: impl ToString) -> Error {
-    Error::Answer { code: Code::Unavailable, message: reason.to_string() }
+    Error::Answer {
+        code: Code::Unavailable,
+        message: reason.to_string(),
+    }
 }

@@ -1,4 +1,5 @@
-//! Namespace of a client: a prefix that the client adds to all keys in requests, and removes from all keys in answers. The caller never sees it.
+//! Namespace of a client: a prefix that the client adds to all keys in requests, and removes from
+//! all keys in answers. The caller never sees it.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::etcdserverpb::request_op::Request;
@@ -20,7 +21,8 @@ impl Namespace {
         Self(prefix)
     }
 
-    /// Adds the prefix to a key. An empty key stays empty: the server refuses it, or gives it a special meaning.
+    /// Adds the prefix to a key. An empty key stays empty: the server refuses it, or gives it a
+    /// special meaning.
     pub(crate) fn key(&self, key: &mut Bytes) {
         if !self.0.is_empty() && !key.is_empty() {
             *key = self.joined(key);
@@ -44,15 +46,22 @@ impl Namespace {
         if self.0.is_empty() {
             return;
         }
-        txn.compare.iter_mut().for_each(|compare: &mut Compare| self.range(&mut compare.key, &mut compare.range_end));
-        txn.success.iter_mut().chain(&mut txn.failure).for_each(|op| self.op(op));
+        txn.compare
+            .iter_mut()
+            .for_each(|compare: &mut Compare| self.range(&mut compare.key, &mut compare.range_end));
+        txn.success
+            .iter_mut()
+            .chain(&mut txn.failure)
+            .for_each(|op| self.op(op));
     }
 
     fn op(&self, op: &mut RequestOp) {
         match &mut op.request {
             Some(Request::RequestRange(range)) => self.range(&mut range.key, &mut range.range_end),
             Some(Request::RequestPut(put)) => self.key(&mut put.key),
-            Some(Request::RequestDeleteRange(delete)) => self.range(&mut delete.key, &mut delete.range_end),
+            Some(Request::RequestDeleteRange(delete)) => {
+                self.range(&mut delete.key, &mut delete.range_end)
+            }
             Some(Request::RequestTxn(txn)) => self.txn(txn),
             None => {}
         }
@@ -70,7 +79,10 @@ impl Namespace {
     }
 
     pub(crate) fn strip_txn(&self, response: &mut TxnResponse) {
-        response.responses.iter_mut().for_each(|one| self.strip_op(one));
+        response
+            .responses
+            .iter_mut()
+            .for_each(|one| self.strip_op(one));
     }
 
     fn strip_op(&self, op: &mut ResponseOp) {

@@ -1,4 +1,5 @@
-//! Constructors for common requests. For all others, set the fields of the messages in [`crate::pb`].
+//! Constructors for common requests. For all others, set the fields of the messages in
+//! [`crate::pb`].
 //!
 //! ```
 //! use quorate_etcd_client::request;
@@ -12,13 +13,17 @@ use bytes::Bytes;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    WatchCreateRequest,
 };
 
-/// Returns the end of the range of all keys that begin with `prefix`. If there is no greater prefix, the range includes all later keys.
+/// Returns the end of the range of all keys that begin with `prefix`. If there is no greater
+/// prefix, the range includes all later keys.
 #[must_use]
 pub fn prefix_end(prefix: &[u8]) -> Bytes {
-    let Some(last) = prefix.iter().rposition(|byte| *byte != 0xff) else { return Bytes::from_static(b"\0") };
+    let Some(last) = prefix.iter().rposition(|byte| *byte != 0xff) else {
+        return Bytes::from_static(b"\0");
+    };
     let mut end = prefix[..=last].to_vec();
     end[last] += 1;
     end.into()
@@ -27,46 +32,71 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
 /// Reads one key.
 #[must_use]
 pub fn get(key: impl Into<Bytes>) -> RangeRequest {
-    RangeRequest { key: key.into(), ..RangeRequest::default() }
+    RangeRequest {
+        key: key.into(),
+        ..RangeRequest::default()
+    }
 }
 
 /// Reads all keys that begin with `prefix`. An empty prefix means all keys.
 #[must_use]
 pub fn get_prefix(prefix: impl Into<Bytes>) -> RangeRequest {
     let (key, range_end) = range_of(prefix.into());
-    RangeRequest { key, range_end, ..RangeRequest::default() }
+    RangeRequest {
+        key,
+        range_end,
+        ..RangeRequest::default()
+    }
 }
 
 /// Writes one key.
 #[must_use]
 pub fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> PutRequest {
-    PutRequest { key: key.into(), value: value.into(), ..PutRequest::default() }
+    PutRequest {
+        key: key.into(),
+        value: value.into(),
+        ..PutRequest::default()
+    }
 }
 
 /// Deletes one key.
 #[must_use]
 pub fn delete(key: impl Into<Bytes>) -> DeleteRangeRequest {
-    DeleteRangeRequest { key: key.into(), ..DeleteRangeRequest::default() }
+    DeleteRangeRequest {
+        key: key.into(),
+        ..DeleteRangeRequest::default()
+    }
 }
 
 /// Deletes all keys that begin with `prefix`. An empty prefix means all keys.
 #[must_use]
 pub fn delete_prefix(prefix: impl Into<Bytes>) -> DeleteRangeRequest {
     let (key, range_end) = range_of(prefix.into());
-    DeleteRangeRequest { key, range_end, ..DeleteRangeRequest::default() }
+    DeleteRangeRequest {
+        key,
+        range_end,
+        ..DeleteRangeRequest::default()
+    }
 }
 
 /// Watches one key from now on.
 #[must_use]
 pub fn watch(key: impl Into<Bytes>) -> WatchCreateRequest {
-    WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() }
+    WatchCreateRequest {
+        key: key.into(),
+        ..WatchCreateRequest::default()
+    }
 }
 
 /// Watches all keys that begin with `prefix` from now on. An empty prefix means all keys.
 #[must_use]
 pub fn watch_prefix(prefix: impl Into<Bytes>) -> WatchCreateRequest {
     let (key, range_end) = range_of(prefix.into());
-    WatchCreateRequest { key, range_end, ..WatchCreateRequest::default() }
+    WatchCreateRequest {
+        key,
+        range_end,
+        ..WatchCreateRequest::default()
+    }
 }
 
 /// Executes `then` if all comparisons in `when` are true, else `or_else`.
@@ -76,7 +106,11 @@ pub fn txn(
     then: impl Into<Vec<RequestOp>>,
     or_else: impl Into<Vec<RequestOp>>,
 ) -> TxnRequest {
-    TxnRequest { compare: when.into(), success: then.into(), failure: or_else.into() }
+    TxnRequest {
+        compare: when.into(),
+        success: then.into(),
+        failure: or_else.into(),
+    }
 }
 
 /// True if the key has this mod revision. 0: the key does not exist.
@@ -88,7 +122,11 @@ pub fn mod_revision_is(key: impl Into<Bytes>, revision: i64) -> Compare {
 /// True if the key has this create revision. 0: the key does not exist.
 #[must_use]
 pub fn create_revision_is(key: impl Into<Bytes>, revision: i64) -> Compare {
-    compare(key, CompareTarget::Create, TargetUnion::CreateRevision(revision))
+    compare(
+        key,
+        CompareTarget::Create,
+        TargetUnion::CreateRevision(revision),
+    )
 }
 
 /// True if the key has this value.
@@ -100,19 +138,25 @@ pub fn value_is(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Compare {
 /// A read within a transaction.
 #[must_use]
 pub const fn then_range(range: RangeRequest) -> RequestOp {
-    RequestOp { request: Some(Request::RequestRange(range)) }
+    RequestOp {
+        request: Some(Request::RequestRange(range)),
+    }
 }
 
 /// A write within a transaction.
 #[must_use]
 pub const fn then_put(put: PutRequest) -> RequestOp {
-    RequestOp { request: Some(Request::RequestPut(put)) }
+    RequestOp {
+        request: Some(Request::RequestPut(put)),
+    }
 }
 
 /// A deletion within a transaction.
 #[must_use]
 pub const fn then_delete(delete: DeleteRangeRequest) -> RequestOp {
-    RequestOp { request: Some(Request::RequestDeleteRange(delete)) }
+    RequestOp {
+        request: Some(Request::RequestDeleteRange(delete)),
+    }
 }
 
 fn compare(key: impl Into<Bytes>, target: CompareTarget, value: TargetUnion) -> Compare {
@@ -127,5 +171,9 @@ fn compare(key: impl Into<Bytes>, target: CompareTarget, value: TargetUnion) -> 
 
 fn range_of(prefix: Bytes) -> (Bytes, Bytes) {
     let end = prefix_end(&prefix);
-    if prefix.is_empty() { (Bytes::from_static(b"\0"), end) } else { (prefix, end) }
+    if prefix.is_empty() {
+        (Bytes::from_static(b"\0"), end)
+    } else {
+        (prefix, end)
+    }
 }

@@ -36,7 +36,8 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// Waits for the next line. A line without JSON, such as a blank one, is null. None: the stream has ended.
+    /// Waits for the next line. A line without JSON, such as a blank one, is null. None: the stream
+    /// has ended.
     ///
     /// # Cancel safety
     ///
@@ -47,20 +48,29 @@ impl Lines {
                 let line: Vec<u8> = self.text.drain(..=end).collect();
                 return Some(serde_json::from_slice(&line).unwrap_or_default());
             }
-            let frame = timeout(self.silence_max, self.body.frame()).await.ok()??.ok()?;
-            self.text.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
+            let frame = timeout(self.silence_max, self.body.frame())
+                .await
+                .ok()??
+                .ok()?;
+            self.text
+                .extend_from_slice(frame.data_ref().map_or(&[], |data| data));
         }
     }
 }
 
 impl Client {
-    /// Sends a request whose URI is a path, such as `/v1/sessions`. The body of the answer is parsed as JSON, or is a string if it is not JSON. Only
-    /// a `GET` is repeated at the next member if a member cannot answer now (status 503).
+    /// Sends a request whose URI is a path, such as `/v1/sessions`. The body of the answer is
+    /// parsed as JSON, or is a string if it is not JSON. Only a `GET` is repeated at the next
+    /// member if a member cannot answer now (status 503).
     ///
     /// # Errors
     ///
-    /// [`Error::Problem`] if a member refuses the request; otherwise as [`Self::range`] for `GET`, as [`Self::put`] for all other methods.
-    pub async fn rest(&self, request: http::Request<Bytes>) -> Result<http::Response<Value>, Error> {
+    /// [`Error::Problem`] if a member refuses the request; otherwise as [`Self::range`] for `GET`,
+    /// as [`Self::put`] for all other methods.
+    pub async fn rest(
+        &self,
+        request: http::Request<Bytes>,
+    ) -> Result<http::Response<Value>, Error> {
         self.exchange(TimeLimit::Request, request).await
     }
 
@@ -69,21 +79,30 @@ impl Client {
     /// # Errors
     ///
     /// As [`Self::rest`].
-    pub async fn rest_wait(&self, request: http::Request<Bytes>) -> Result<http::Response<Value>, Error> {
+    pub async fn rest_wait(
+        &self,
+        request: http::Request<Bytes>,
+    ) -> Result<http::Response<Value>, Error> {
         self.exchange(TimeLimit::Endless, request).await
     }
 
-    /// Repeats a request until a member gives a final answer: a success, or a problem that a retry cannot solve. A `POST` has an idempotency key, so
-    /// all attempts together take effect once. A body that is a string is sent as plain text. The answer is parsed as [`Self::rest`] does.
+    /// Repeats a request until a member gives a final answer: a success, or a problem that a retry
+    /// cannot solve. A `POST` has an idempotency key, so all attempts together take effect once. A
+    /// body that is a string is sent as plain text. The answer is parsed as [`Self::rest`] does.
     ///
     /// # Errors
     ///
     /// [`Error::Problem`]: a member refuses the request. [`Error::Answer`]: a member refuses the token. [`Error::TimedOut`]: no member answers.
-    pub async fn request(&self, request: Builder, body: Value) -> Result<http::Response<Value>, Error> {
+    pub async fn request(
+        &self,
+        request: Builder,
+        body: Value,
+    ) -> Result<http::Response<Value>, Error> {
         self.request_within(request, body, || Duration::MAX).await
     }
 
-    /// The same as [`Self::request`] with a timeout for each attempt. After it, the client asks the next member.
+    /// The same as [`Self::request`] with a timeout for each attempt. After it, the client asks the
+    /// next member.
     ///
     /// # Errors
     ///
@@ -99,35 +118,64 @@ impl Client {
             Value::String(text) => (None, text),
             json => (Some(HeaderValue::from_static(JSON)), json.to_string()),
         };
-        let mut request = request.body(Bytes::from(body)).map_err(|error| Error::Config(error.to_string()))?;
+        let mut request = request
+            .body(Bytes::from(body))
+            .map_err(|error| Error::Config(error.to_string()))?;
         if let Some(kind) = kind {
             request.headers_mut().entry(CONTENT_TYPE).or_insert(kind);
         }
         if request.method() == Method::POST {
-            request.headers_mut().entry(IDEMPOTENCY_KEY).or_insert_with(|| random().into());
+            request
+                .headers_mut()
+                .entry(IDEMPOTENCY_KEY)
+                .or_insert_with(|| random().into());
         }
-        let replay = if request.method() == Method::GET { Replay::Safe } else { Replay::Once };
+        let replay = if request.method() == Method::GET {
+            Replay::Safe
+        } else {
+            Replay::Once
+        };
         let send = |channel, request| {
             let sent = timeout(limit(), send(channel, request));
             async move { decided(sent.await.map_err(lost)??.into_inner()).await }
         };
-        self.caller.call(replay, TimeLimit::Connected, request, send).await?.map_err(Error::Problem)
+        self.caller
+            .call(replay, TimeLimit::Connected, request, send)
+            .await?
+            .map_err(Error::Problem)
     }
 
-    /// Opens a stream of JSON lines, such as `/v1/sessions/ID/events`. It ends when nothing has come for `silence_max`.
+    /// Opens a stream of JSON lines, such as `/v1/sessions/ID/events`. It ends when nothing has
+    /// come for `silence_max`.
     ///
     /// # Errors
     ///
-    /// [`Error::Problem`], without its document: a member refuses the request. For all others, [`Error::may_have_happened`] shows whether a member may
-    /// have opened the stream.
+    /// [`Error::Problem`], without its document: a member refuses the request. For all others,
+    /// [`Error::may_have_happened`] shows whether a member may have opened the stream.
     pub async fn lines(&self, path: &str, silence_max: Duration) -> Result<Lines, Error> {
-        let request = http::Request::get(path).header(ACCEPT, "application/x-ndjson").body(Bytes::new());
+        let request = http::Request::get(path)
+            .header(ACCEPT, "application/x-ndjson")
+            .body(Bytes::new());
         let request = request.map_err(|error| Error::Config(error.to_string()))?;
-        let send = |channel, request| async move { timeout(silence_max, open(channel, request)).await.map_err(lost)? };
-        let answer = self.caller.call(Replay::Unsafe, TimeLimit::Connected, request, send).await?;
+        let send = |channel, request| async move {
+            timeout(silence_max, open(channel, request))
+                .await
+                .map_err(lost)?
+        };
+        let answer = self
+            .caller
+            .call(Replay::Unsafe, TimeLimit::Connected, request, send)
+            .await?;
         match answer.status() {
-            StatusCode::OK => Ok(Lines { body: answer.into_body(), text: Vec::new(), silence_max }),
-            status => Err(Error::Problem(Problem { status, document: Value::Null })),
+            StatusCode::OK => Ok(Lines {
+                body: answer.into_body(),
+                text: Vec::new(),
+                silence_max,
+            }),
+            status => Err(Error::Problem(Problem {
+                status,
+                document: Value::Null,
+            })),
         }
     }
 
@@ -136,7 +184,11 @@ impl Client {
         time_limit: TimeLimit,
         request: http::Request<Bytes>,
     ) -> Result<http::Response<Value>, Error> {
-        let replay = if request.method() == Method::GET { Replay::Safe } else { Replay::Unsafe };
+        let replay = if request.method() == Method::GET {
+            Replay::Safe
+        } else {
+            Replay::Unsafe
+        };
         parsed(self.caller.call(replay, time_limit, request, send).await?).map_err(Error::Problem)
     }
 }
@@ -148,7 +200,9 @@ async fn open(mut channel: Channel, request: Request<http::Request<Bytes>>) -> A
     if let Some(token) = metadata.into_headers().remove(METADATA) {
         request.headers_mut().insert(AUTHORIZATION, token);
     }
-    poll_fn(|context| channel.poll_ready(context)).await.map_err(lost)?;
+    poll_fn(|context| channel.poll_ready(context))
+        .await
+        .map_err(lost)?;
     Ok(Response::new(channel.call(request).await.map_err(lost)?))
 }
 
@@ -161,14 +215,20 @@ async fn send(channel: Channel, request: Request<http::Request<Bytes>>) -> Answe
         StatusCode::UNAUTHORIZED if has_token && is_stale_text(&String::from_utf8_lossy(&body)) => {
             Err(Status::unauthenticated("etcdserver: invalid auth token"))
         }
-        StatusCode::SERVICE_UNAVAILABLE if is_read => Err(Status::unavailable("the member cannot answer now")),
+        StatusCode::SERVICE_UNAVAILABLE if is_read => {
+            Err(Status::unavailable("the member cannot answer now"))
+        }
         _ => Ok(Response::new(http::Response::from_parts(head, body))),
     }
 }
 
-/// Parses the body of an answer as JSON, or as a string if it is not JSON. A status from 400 on is a problem.
+/// Parses the body of an answer as JSON, or as a string if it is not JSON. A status from 400 on is
+/// a problem.
 fn parsed(answer: http::Response<Bytes>) -> Result<http::Response<Value>, Problem> {
-    let kind = answer.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
+    let kind = answer
+        .headers()
+        .get(CONTENT_TYPE)
+        .and_then(|kind| kind.to_str().ok());
     let is_json = kind.is_some_and(|kind| kind.contains("json"));
     let answer = answer.map(|body| match serde_json::from_slice(&body) {
         Ok(json) if is_json => json,
@@ -177,17 +237,24 @@ fn parsed(answer: http::Response<Bytes>) -> Result<http::Response<Value>, Proble
     if answer.status().as_u16() < 400 {
         return Ok(answer);
     }
-    Err(Problem { status: answer.status(), document: answer.into_body() })
+    Err(Problem {
+        status: answer.status(),
+        document: answer.into_body(),
+    })
 }
 
 /// Parses an answer. Returns an error for a problem that a retry can solve.
-async fn decided(answer: http::Response<Bytes>) -> Result<Response<Result<http::Response<Value>, Problem>>, Status> {
+async fn decided(
+    answer: http::Response<Bytes>,
+) -> Result<Response<Result<http::Response<Value>, Problem>>, Status> {
     let problem = match parsed(answer) {
         Ok(answer) => return Ok(Response::new(Ok(answer))),
         Err(problem) => problem,
     };
     // Answers of proxies have no problem document.
-    let is_passing = problem.document["retryable"].as_bool().unwrap_or(matches!(problem.status.as_u16(), 502..=504));
+    let is_passing = problem.document["retryable"]
+        .as_bool()
+        .unwrap_or(matches!(problem.status.as_u16(), 502..=504));
     if problem.status == StatusCode::UNAUTHORIZED {
         return Err(Status::unauthenticated(problem.detail()));
     }
@@ -207,7 +274,9 @@ pub fn escaped(name: &str) -> PercentEncode<'_> {
 /// Parses a duration in an answer, such as "6.666s". Returns zero if there is none.
 #[must_use]
 pub fn seconds(duration: &Value) -> Duration {
-    let seconds = duration.as_str().and_then(|text| text.strip_suffix('s')?.parse().ok());
+    let seconds = duration
+        .as_str()
+        .and_then(|text| text.strip_suffix('s')?.parse().ok());
     Duration::try_from_secs_f64(seconds.unwrap_or(0.0)).unwrap_or_default()
 }
 

@@ -13,8 +13,8 @@ pub(crate) const METADATA: &str = "token";
 pub(crate) struct TokenCell {
     /// A leaf lock, held for a copy.
     current: Mutex<Held>,
-    /// Permit to request a token. One request at a time does so, and the others use its result, because the server's password check is slow on
-    /// purpose.
+    /// Permit to request a token. One request at a time does so, and the others use its result,
+    /// because the server's password check is slow on purpose.
     pub(crate) renewal: Semaphore,
 }
 
@@ -28,7 +28,13 @@ pub(crate) struct Held {
 
 impl TokenCell {
     pub(crate) fn new() -> Self {
-        Self { current: Mutex::new(Held { generation: 0, value: None }), renewal: Semaphore::new(1) }
+        Self {
+            current: Mutex::new(Held {
+                generation: 0,
+                value: None,
+            }),
+            renewal: Semaphore::new(1),
+        }
     }
 
     pub(crate) fn held(&self) -> Held {
@@ -37,19 +43,27 @@ impl TokenCell {
 
     pub(crate) fn put(&self, value: Option<MetadataValue<Ascii>>) {
         let mut held = self.current.lock();
-        *held = Held { generation: held.generation + 1, value };
+        *held = Held {
+            generation: held.generation + 1,
+            value,
+        };
     }
 }
 
 /// Whether the server has refused only the token. The request has not taken effect then.
 pub(crate) fn is_stale(status: &Status) -> bool {
     status.code() == Code::Unauthenticated
-        || is_stale_text(status.message()) && matches!(status.code(), Code::InvalidArgument | Code::Unknown)
+        || is_stale_text(status.message())
+            && matches!(status.code(), Code::InvalidArgument | Code::Unknown)
 }
 
 /// Whether a text is one of etcd's errors for an invalid token. These texts are part of etcd's API.
 pub(crate) fn is_stale_text(text: &str) -> bool {
-    ["etcdserver: invalid auth token", "etcdserver: user name is empty", "etcdserver: revision of auth store is old"]
-        .iter()
-        .any(|known| text.contains(known))
+    [
+        "etcdserver: invalid auth token",
+        "etcdserver: user name is empty",
+        "etcdserver: revision of auth store is old",
+    ]
+    .iter()
+    .any(|known| text.contains(known))
 }

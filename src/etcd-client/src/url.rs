@@ -19,14 +19,22 @@ pub(crate) struct Url {
 impl Url {
     /// Parses an endpoint. `default` is the scheme of an endpoint without one.
     pub(crate) fn parse(text: &str, default: Scheme) -> Result<Self, Error> {
-        let wrong =
-            || Error::Config(format!("{text:?} is not an endpoint: it has the form HOST:PORT or http[s]://HOST:PORT"));
+        let wrong = || {
+            Error::Config(format!(
+                "{text:?} is not an endpoint: it has the form HOST:PORT or http[s]://HOST:PORT"
+            ))
+        };
         let (is_tls, rest) = match text.split_once("://") {
             Some(("http", rest)) => (false, rest),
             Some(("https", rest)) => (true, rest),
             Some((scheme @ ("unix" | "unixs"), path)) if !path.is_empty() => {
                 let host = "localhost".to_owned();
-                return Ok(Self { host, port: 0, is_tls: scheme == "unixs", path: Some(path.into()) });
+                return Ok(Self {
+                    host,
+                    port: 0,
+                    is_tls: scheme == "unixs",
+                    path: Some(path.into()),
+                });
             }
             Some(_) => return Err(wrong()),
             None => (default == Scheme::Https, text),
@@ -37,13 +45,22 @@ impl Url {
         if uri.path() != "/" || host.is_empty() {
             return Err(wrong());
         }
-        Ok(Self { host: host.trim_matches(['[', ']']).to_owned(), port, is_tls, path: None })
+        Ok(Self {
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port,
+            is_tls,
+            path: None,
+        })
     }
 
     /// Returns the scheme and the authority for requests.
     pub(crate) fn origin(&self) -> Result<Uri, Error> {
         let scheme = if self.is_tls { "https" } else { "http" };
-        let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
+        let host = if self.host.contains(':') {
+            format!("[{}]", self.host)
+        } else {
+            self.host.clone()
+        };
         format!("{scheme}://{host}:{}", self.port)
             .parse()
             .map_err(|_| Error::Config(format!("{host:?} is not the name of a host")))

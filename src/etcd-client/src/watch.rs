@@ -1,5 +1,5 @@
-//! Watches that resume: if a member or its connection fails, the watch continues at another member from the next revision. So the caller gets each
-//! event once and in order.
+//! Watches that resume: if a member or its connection fails, the watch continues at another member
+//! from the next revision. So the caller gets each event once and in order.
 
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -16,13 +16,16 @@ use crate::error::Failure;
 use crate::token::{is_stale, is_stale_text};
 use crate::{Client, Error};
 
-/// Maximum number of unsent requests on a stream: the one that creates the watch, and requests for progress.
+/// Maximum number of unsent requests on a stream: the one that creates the watch, and requests for
+/// progress.
 const REQUESTS_MAX: usize = 4;
 
-/// Maximum number of new tokens in a row for one watch. After that, the server's refusal is the result.
+/// Maximum number of new tokens in a row for one watch. After that, the server's refusal is the
+/// result.
 const RENEWALS_MAX: usize = 3;
 
-/// Events of a range of keys: in order, each once, without a gap. The watch ends when this value is dropped.
+/// Events of a range of keys: in order, each once, without a gap. The watch ends when this value is
+/// dropped.
 #[derive(Debug)]
 pub struct Watcher {
     client: Client,
@@ -30,7 +33,8 @@ pub struct Watcher {
     request: WatchCreateRequest,
     stream: Option<Stream>,
     ended: Option<Error>,
-    /// Received events of an incomplete response. The caller gets only complete responses, because a retry repeats the whole response.
+    /// Received events of an incomplete response. The caller gets only complete responses, because
+    /// a retry repeats the whole response.
     fragments: Vec<Event>,
 }
 
@@ -45,27 +49,41 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::TimedOut`] when no member can be reached; [`Error::Answer`], [`Error::Compacted`], [`Error::WatchCanceled`].
+    /// [`Error::TimedOut`] when no member can be reached; [`Error::Answer`], [`Error::Compacted`],
+    /// [`Error::WatchCanceled`].
     pub async fn watch(&self, mut request: WatchCreateRequest) -> Result<Watcher, Error> {
         if request.key.is_empty() && !self.caller.config.namespace.is_empty() {
             request.key = bytes::Bytes::from_static(b"\0");
         }
-        self.namespace.range(&mut request.key, &mut request.range_end);
-        let mut watcher = Watcher { client: self.clone(), request, stream: None, ended: None, fragments: Vec::new() };
+        self.namespace
+            .range(&mut request.key, &mut request.range_end);
+        let mut watcher = Watcher {
+            client: self.clone(),
+            request,
+            stream: None,
+            ended: None,
+            fragments: Vec::new(),
+        };
         let waited = self.caller.config.request_timeout;
         match timeout(waited, watcher.connect()).await {
             Ok(connected) => connected.map(|()| watcher),
-            Err(_) => Err(Error::TimedOut { waited, reason: None, is_sent: false }),
+            Err(_) => Err(Error::TimedOut {
+                waited,
+                reason: None,
+                is_sent: false,
+            }),
         }
     }
 }
 
 impl Watcher {
-    /// Waits for the next response: events of one or more revisions, or a progress notification without events.
+    /// Waits for the next response: events of one or more revisions, or a progress notification
+    /// without events.
     ///
     /// # Errors
     ///
-    /// [`Error::Compacted`] if the next events were compacted; [`Error::WatchCanceled`], [`Error::Answer`]. All later calls return the same error.
+    /// [`Error::Compacted`] if the next events were compacted; [`Error::WatchCanceled`],
+    /// [`Error::Answer`]. All later calls return the same error.
     ///
     /// # Cancel safety
     ///
@@ -82,8 +100,9 @@ impl Watcher {
         next
     }
 
-    /// Requests the revision up to which the watch has received all events. The answer comes through [`Self::next`] as a response without events. A
-    /// server that still has many old events to send may not answer.
+    /// Requests the revision up to which the watch has received all events. The answer comes
+    /// through [`Self::next`] as a response without events. A server that still has many old events
+    /// to send may not answer.
     pub fn request_progress(&self) {
         if let Some(stream) = &self.stream {
             let request_union = Some(RequestUnion::ProgressRequest(WatchProgressRequest {}));
@@ -97,7 +116,9 @@ impl Watcher {
             if self.stream.is_none() {
                 self.connect().await?;
             }
-            let Some(stream) = &mut self.stream else { continue };
+            let Some(stream) = &mut self.stream else {
+                continue;
+            };
             match stream.responses.message().await {
                 Ok(Some(response)) => {
                     if let Some(response) = self.take(response)? {
@@ -123,7 +144,10 @@ impl Watcher {
                     self.stream = Some(stream);
                     return Ok(());
                 }
-                Opened::Stale { generation, refused } => (generation, refused),
+                Opened::Stale {
+                    generation,
+                    refused,
+                } => (generation, refused),
                 Opened::Failed => {
                     backoff.wait().await;
                     continue;
@@ -141,11 +165,15 @@ impl Watcher {
         self.fragments.clear();
         let caller = &self.client.caller;
         let (requests, queue) = mpsc::channel(REQUESTS_MAX);
-        let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(self.request.clone())) };
+        let create = WatchRequest {
+            request_union: Some(RequestUnion::CreateRequest(self.request.clone())),
+        };
         let _ = requests.try_send(create);
         let (mut request, generation) = caller.signed(ReceiverStream::new(queue)).await?;
         if caller.config.require_leader {
-            request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+            request
+                .metadata_mut()
+                .insert("hasleader", MetadataValue::from_static("true"));
         }
         let chosen = caller.choose();
         let client = WatchClient::new(chosen.channel.clone());
@@ -157,14 +185,21 @@ impl Watcher {
         };
         match opened.await {
             Ok((responses, Some(first))) => match self.take(first) {
-                Ok(_) => Ok(Opened::Ready(Stream { requests, responses })),
-                Err(Error::WatchCanceled(reason)) if is_stale_text(&reason) => {
-                    Ok(Opened::Stale { generation, refused: Error::WatchCanceled(reason) })
-                }
+                Ok(_) => Ok(Opened::Ready(Stream {
+                    requests,
+                    responses,
+                })),
+                Err(Error::WatchCanceled(reason)) if is_stale_text(&reason) => Ok(Opened::Stale {
+                    generation,
+                    refused: Error::WatchCanceled(reason),
+                }),
                 Err(error) => Err(error),
             },
             Ok((_, None)) => Ok(Opened::Failed),
-            Err(status) if is_stale(&status) => Ok(Opened::Stale { generation, refused: Error::answer(&status) }),
+            Err(status) if is_stale(&status) => Ok(Opened::Stale {
+                generation,
+                refused: Error::answer(&status),
+            }),
             Err(status) => {
                 judge(status)?;
                 self.client.caller.avoid(&chosen);
@@ -173,10 +208,13 @@ impl Watcher {
         }
     }
 
-    /// Moves the start revision behind the events of a response. Returns the response if it is for the caller.
+    /// Moves the start revision behind the events of a response. Returns the response if it is for
+    /// the caller.
     fn take(&mut self, mut response: WatchResponse) -> Result<Option<WatchResponse>, Error> {
         if response.compact_revision != 0 {
-            return Err(Error::Compacted { compact_revision: response.compact_revision });
+            return Err(Error::Compacted {
+                compact_revision: response.compact_revision,
+            });
         }
         if response.canceled {
             return Err(Error::WatchCanceled(response.cancel_reason));
@@ -195,10 +233,19 @@ impl Watcher {
         if !self.fragments.is_empty() {
             response.events.splice(..0, self.fragments.drain(..));
         }
-        // The revision in the header is valid only for a progress notification. If the watch is behind, the header of its events is newer than they
-        // are.
-        let seen = response.events.iter().filter_map(|event| event.kv.as_ref()).map(|kv| kv.mod_revision).max();
-        let seen = if response.events.is_empty() { revision } else { seen.unwrap_or(0) };
+        // The revision in the header is valid only for a progress notification. If the watch is
+        // behind, the header of its events is newer than they are.
+        let seen = response
+            .events
+            .iter()
+            .filter_map(|event| event.kv.as_ref())
+            .map(|kv| kv.mod_revision)
+            .max();
+        let seen = if response.events.is_empty() {
+            revision
+        } else {
+            seen.unwrap_or(0)
+        };
         self.request.start_revision = self.request.start_revision.max(seen + 1);
         let namespace = &self.client.namespace;
         for event in &mut response.events {
@@ -216,11 +263,14 @@ enum Opened {
     Failed,
 }
 
-/// Returns an error if it ends the watch. After all others, the watch resumes. The rule is that of etcd's own client.
+/// Returns an error if it ends the watch. After all others, the watch resumes. The rule is that of
+/// etcd's own client.
 fn judge(status: Status) -> Result<(), Error> {
     match Failure::of(status) {
         Failure::NeverSent(_) | Failure::Lost(_) => Ok(()),
-        Failure::Answer(status) if matches!(status.code(), Code::Unavailable | Code::Internal) || is_stale(&status) => {
+        Failure::Answer(status)
+            if matches!(status.code(), Code::Unavailable | Code::Internal) || is_stale(&status) =>
+        {
             Ok(())
         }
         Failure::Answer(status) => Err(Error::answer(&status)),

@@ -1,8 +1,8 @@
 //! Checks of access tokens, and a cache of accepted ones.
 //!
-//! The verification of a signature takes longer than most requests. So the result for a token is cached until the token
-//! expires, or until the keys of its issuer change: after the withdrawal of a key, its tokens are refused. The cache
-//! contains only a digest of each token.
+//! The verification of a signature takes longer than most requests. So the result for a token is
+//! cached until the token expires, or until the keys of its issuer change: after the withdrawal of
+//! a key, its tokens are refused. The cache contains only a digest of each token.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -21,7 +21,9 @@ use crate::key_cache::KeyCache;
 use crate::key_set::KeySet;
 use crate::key_source::KeySource;
 use crate::settings::{Settings, SettingsError};
-use crate::token::{AccessToken, Claims, LEEWAY_S, Refusal, TOKEN_BYTES_MAX, check_head, refusal_of};
+use crate::token::{
+    AccessToken, Claims, LEEWAY_S, Refusal, TOKEN_BYTES_MAX, check_head, refusal_of,
+};
 
 /// Maximum number of cached tokens.
 const CACHED_TOKENS_MAX: usize = 10_000;
@@ -75,7 +77,8 @@ impl<T> fmt::Debug for Issuers<T> {
 }
 
 impl<T> Issuers<T> {
-    /// Returns the issuers of these settings. `make` converts their accepted tokens. No keys are read yet.
+    /// Returns the issuers of these settings. `make` converts their accepted tokens. No keys are
+    /// read yet.
     ///
     /// # Errors
     ///
@@ -84,8 +87,15 @@ impl<T> Issuers<T> {
         settings: Vec<Settings>,
         make: impl Fn(AccessToken, &Settings) -> Result<T, Refusal> + Send + Sync + 'static,
     ) -> Result<Self, SettingsError> {
-        let issuers = settings.into_iter().map(Issuer::new).collect::<Result<_, _>>()?;
-        Ok(Self(Arc::new(Shared { issuers, make: Box::new(make), cached: Mutex::default() })))
+        let issuers = settings
+            .into_iter()
+            .map(Issuer::new)
+            .collect::<Result<_, _>>()?;
+        Ok(Self(Arc::new(Shared {
+            issuers,
+            make: Box::new(make),
+            cached: Mutex::default(),
+        })))
     }
 
     /// Returns the converted token, if it is in the cache. Verifies no signature.
@@ -94,8 +104,8 @@ impl<T> Issuers<T> {
         self.0.cached(&Sha256::digest(token).into())
     }
 
-    /// Returns the converted token. Returns `None` if the token names none of the issuers, so that another check may
-    /// apply.
+    /// Returns the converted token. Returns `None` if the token names none of the issuers, so that
+    /// another check may apply.
     ///
     /// # Errors
     ///
@@ -106,7 +116,11 @@ impl<T> Issuers<T> {
             return Some(Ok(made));
         }
         let named = name_of_issuer(token)?;
-        let number = self.0.issuers.iter().position(|issuer| issuer.settings.issuer == named)?;
+        let number = self
+            .0
+            .issuers
+            .iter()
+            .position(|issuer| issuer.settings.issuer == named)?;
         let accepted = self.0.verify(token, number).await;
         Some(accepted.map(|cached| {
             let made = Arc::clone(&cached.made);
@@ -120,7 +134,12 @@ impl<T> Shared<T> {
     fn cached(&self, digest: &[u8; 32]) -> Option<Arc<T>> {
         let mut all = self.cached.lock();
         let cached = all.get(digest)?;
-        let has_its_keys = || Arc::ptr_eq(&self.issuers[cached.issuer].key_cache.current(), &cached.keys);
+        let has_its_keys = || {
+            Arc::ptr_eq(
+                &self.issuers[cached.issuer].key_cache.current(),
+                &cached.keys,
+            )
+        };
         if cached.expires_at > SystemTime::now() && has_its_keys() {
             return Some(Arc::clone(&cached.made));
         }
@@ -133,7 +152,12 @@ impl<T> Shared<T> {
         let (token, keys) = issuer.verify(token).await?;
         let expires_at = token.expires_at;
         let made = Arc::new((self.make)(token, &issuer.settings)?);
-        Ok(CachedToken { made, expires_at, issuer: number, keys })
+        Ok(CachedToken {
+            made,
+            expires_at,
+            issuer: number,
+            keys,
+        })
     }
 
     fn remember(&self, digest: [u8; 32], cached: CachedToken<T>) {
@@ -151,21 +175,46 @@ impl<T> Shared<T> {
 
 impl Issuer {
     fn new(settings: Settings) -> Result<Self, SettingsError> {
-        let source = KeySource::of(&settings)
-            .map_err(|reason| SettingsError::Issuer { issuer: settings.issuer.clone(), reason })?;
-        let validations = settings.algorithms.iter().map(|algorithm| (*algorithm, validation(&settings, *algorithm)));
-        Ok(Self { validations: validations.collect(), key_cache: KeyCache::new(source), settings })
+        let source = KeySource::of(&settings).map_err(|reason| SettingsError::Issuer {
+            issuer: settings.issuer.clone(),
+            reason,
+        })?;
+        let validations = settings
+            .algorithms
+            .iter()
+            .map(|algorithm| (*algorithm, validation(&settings, *algorithm)));
+        Ok(Self {
+            validations: validations.collect(),
+            key_cache: KeyCache::new(source),
+            settings,
+        })
     }
 
     async fn verify(&self, token: &str) -> Result<(AccessToken, Arc<KeySet>), Refusal> {
         let head = decode_header(token).map_err(|_| Refusal::Malformed)?;
         check_head(&head, &self.settings.algorithms, self.settings.plain_jwt)?;
-        let keys = self.key_cache.with(head.kid.as_deref(), head.alg).await.ok_or(Refusal::UnknownKey)?;
-        let key = keys.find(head.kid.as_deref(), head.alg).ok_or(Refusal::UnknownKey)?;
-        let validation = self.validations.iter().find(|(algorithm, _)| *algorithm == head.alg);
+        let keys = self
+            .key_cache
+            .with(head.kid.as_deref(), head.alg)
+            .await
+            .ok_or(Refusal::UnknownKey)?;
+        let key = keys
+            .find(head.kid.as_deref(), head.alg)
+            .ok_or(Refusal::UnknownKey)?;
+        let validation = self
+            .validations
+            .iter()
+            .find(|(algorithm, _)| *algorithm == head.alg);
         let (_, validation) = validation.ok_or(Refusal::Algorithm)?;
-        let verified = decode::<Claims>(token, &key.decoding, validation).map_err(|error| refusal_of(&error))?;
-        Ok((AccessToken { withdrawal: key.withdrawal.clone(), ..verified.claims.accept()? }, keys))
+        let verified = decode::<Claims>(token, &key.decoding, validation)
+            .map_err(|error| refusal_of(&error))?;
+        Ok((
+            AccessToken {
+                withdrawal: key.withdrawal.clone(),
+                ..verified.claims.accept()?
+            },
+            keys,
+        ))
     }
 }
 
@@ -179,15 +228,20 @@ fn validation(settings: &Settings, algorithm: Algorithm) -> Validation {
     validation
 }
 
-/// Returns the issuer that a token names. It only selects the settings. No other claim of an unverified token is used.
+/// Returns the issuer that a token names. It only selects the settings. No other claim of an
+/// unverified token is used.
 fn name_of_issuer(token: &str) -> Option<String> {
     if token.len() > TOKEN_BYTES_MAX {
         return None;
     }
     let mut parts = token.split('.');
-    let (Some(_), Some(claims), Some(_), None) = (parts.next(), parts.next(), parts.next(), parts.next()) else {
+    let (Some(_), Some(claims), Some(_), None) =
+        (parts.next(), parts.next(), parts.next(), parts.next())
+    else {
         return None;
     };
     let claims = URL_SAFE_NO_PAD.decode(claims).ok()?;
-    serde_json::from_slice::<UnverifiedClaims<'_>>(&claims).ok().map(|named| named.iss.into_owned())
+    serde_json::from_slice::<UnverifiedClaims<'_>>(&claims)
+        .ok()
+        .map(|named| named.iss.into_owned())
 }

@@ -1,8 +1,9 @@
 //! Cache for the keys of an issuer.
 //!
-//! From its first use on, a task reads the keys periodically. So an idle member, or one that only serves open streams,
-//! notices a withdrawn key too. At most one read is in progress, and it continues when its caller stops waiting.
-//! Meanwhile the cached keys are used, and they stay if the read fails. Only a caller that needs an uncached key waits.
+//! From its first use on, a task reads the keys periodically. So an idle member, or one that only
+//! serves open streams, notices a withdrawn key too. At most one read is in progress, and it
+//! continues when its caller stops waiting. Meanwhile the cached keys are used, and they stay if
+//! the read fails. Only a caller that needs an uncached key waits.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -19,8 +20,9 @@ use crate::key_source::KeySource;
 /// Deadline for a read of the keys.
 const READ_MAX: Duration = Duration::from_secs(5);
 
-/// Minimum time from a read to one for an unknown key, so that no client can make this service flood the issuer. Any client
-/// can start this pause with a forged token, and tokens of a new key are refused meanwhile. So it is short.
+/// Minimum time from a read to one for an unknown key, so that no client can make this service
+/// flood the issuer. Any client can start this pause with a forged token, and tokens of a new key
+/// are refused meanwhile. So it is short.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Cached keys of an issuer. Cheap to clone.
@@ -45,8 +47,15 @@ struct Looked {
 
 impl KeyCache {
     pub(crate) fn new(source: KeySource) -> Self {
-        let (keys, looked, (reads, _)) = (ArcSwap::default(), Mutex::default(), latest::channel(0));
-        Self(Arc::new(Inner { source, keys, looked, reads }))
+        let keys = ArcSwap::default();
+        let looked = Mutex::default();
+        let (reads, _) = latest::channel(0);
+        Self(Arc::new(Inner {
+            source,
+            keys,
+            looked,
+            reads,
+        }))
     }
 
     /// Returns the cached keys.
@@ -54,8 +63,8 @@ impl KeyCache {
         self.0.keys.load_full()
     }
 
-    /// Returns the keys if one of them has this id and may be used with `algorithm`. If there is none, it waits for a
-    /// new read.
+    /// Returns the keys if one of them has this id and may be used with `algorithm`. If there is
+    /// none, it waits for a new read.
     pub(crate) async fn with(&self, id: Option<&str>, algorithm: Algorithm) -> Option<Arc<KeySet>> {
         let has_it = |keys: &Arc<KeySet>| keys.find(id, algorithm).is_some();
         let keys = self.current();
@@ -68,8 +77,8 @@ impl KeyCache {
         Some(self.0.keys.load_full()).filter(has_it)
     }
 
-    /// Begins a read unless the last one began less than `pause` ago. Returns a receiver for the end of the read in
-    /// progress. The first read starts the periodic ones.
+    /// Begins a read unless the last one began less than `pause` ago. Returns a receiver for the
+    /// end of the read in progress. The first read starts the periodic ones.
     fn look(&self, pause: Duration) -> Option<latest::Receiver<u64>> {
         let mut looked = self.0.looked.lock();
         let reads = self.0.reads.subscribe();
@@ -80,9 +89,15 @@ impl KeyCache {
             return None;
         }
         if looked.at.is_none() {
-            tokio::spawn(refresh(Arc::downgrade(&self.0), self.0.source.refresh_after()));
+            tokio::spawn(refresh(
+                Arc::downgrade(&self.0),
+                self.0.source.refresh_after(),
+            ));
         }
-        *looked = Looked { at: Some(Instant::now()), is_under_way: true };
+        *looked = Looked {
+            at: Some(Instant::now()),
+            is_under_way: true,
+        };
         let reading = Reading(Arc::clone(&self.0));
         tokio::spawn(async move { reading.0.read().await });
         Some(reads)
@@ -93,7 +108,9 @@ impl KeyCache {
 async fn refresh(cache: Weak<Inner>, period: Duration) {
     loop {
         sleep(period).await;
-        let Some(cache) = cache.upgrade().map(KeyCache) else { return };
+        let Some(cache) = cache.upgrade().map(KeyCache) else {
+            return;
+        };
         drop(cache.look(Duration::ZERO));
     }
 }

@@ -47,9 +47,11 @@ impl KeySet {
     ///
     /// # Errors
     ///
-    /// The reason why the document is no set of keys, as a message. An empty set is valid: the issuer has withdrawn all keys.
+    /// The reason why the document is no set of keys, as a message. An empty set is valid: the
+    /// issuer has withdrawn all keys.
     pub(crate) fn parse(document: Bytes) -> Result<Self, String> {
-        let Document { keys } = serde_json::from_slice(&document).map_err(|error| error.to_string())?;
+        let Document { keys } =
+            serde_json::from_slice(&document).map_err(|error| error.to_string())?;
         if keys.len() > KEYS_MAX {
             return Err(format!("there are more than {KEYS_MAX} keys"));
         }
@@ -78,10 +80,13 @@ impl KeySet {
         self.document == *document
     }
 
-    /// Returns the key with this id that may be used with `algorithm`. Without an id, it returns the only key for
-    /// `algorithm`.
+    /// Returns the key with this id that may be used with `algorithm`. Without an id, it returns
+    /// the only key for `algorithm`.
     pub(crate) fn find(&self, id: Option<&str>, algorithm: Algorithm) -> Option<&Key> {
-        let mut fitting = self.keys.iter().filter(|key| key.algorithms.contains(&algorithm));
+        let mut fitting = self
+            .keys
+            .iter()
+            .filter(|key| key.algorithms.contains(&algorithm));
         match id {
             Some(id) => fitting.find(|key| key.id.as_deref() == Some(id)),
             None => fitting.next().filter(|_| fitting.next().is_none()),
@@ -95,8 +100,14 @@ impl Key {
         let text = value.to_string();
         let jwk: Jwk = serde_json::from_value(value).ok()?;
         let common = &jwk.common;
-        let is_for_signatures = common.public_key_use.as_ref().is_none_or(|usage| *usage == PublicKeyUse::Signature);
-        let verifies = common.key_operations.as_ref().is_none_or(|usages| usages.contains(&KeyOperations::Verify));
+        let is_for_signatures = common
+            .public_key_use
+            .as_ref()
+            .is_none_or(|usage| *usage == PublicKeyUse::Signature);
+        let verifies = common
+            .key_operations
+            .as_ref()
+            .is_none_or(|usages| usages.contains(&KeyOperations::Verify));
         if !is_for_signatures || !verifies {
             return None;
         }
@@ -128,7 +139,9 @@ fn algorithms_of(parameters: &AlgorithmParameters) -> Option<Vec<Algorithm>> {
             EllipticCurve::P384 => Some(vec![Algorithm::ES384]),
             _ => None,
         },
-        AlgorithmParameters::OctetKeyPair(key) => (key.curve == EllipticCurve::Ed25519).then(|| vec![Algorithm::EdDSA]),
+        AlgorithmParameters::OctetKeyPair(key) => {
+            (key.curve == EllipticCurve::Ed25519).then(|| vec![Algorithm::EdDSA])
+        }
         _ => None,
     }
 }

@@ -19,8 +19,15 @@ const DISCOVERY: &str = "/.well-known/openid-configuration";
 #[derive(Debug)]
 pub(crate) enum KeySource {
     File(PathBuf),
-    Url { url: Url, connector: Connector },
-    Discovery { issuer: String, url: Url, connector: Connector },
+    Url {
+        url: Url,
+        connector: Connector,
+    },
+    Discovery {
+        issuer: String,
+        url: Url,
+        connector: Connector,
+    },
 }
 
 /// The used fields of a discovery document.
@@ -40,14 +47,30 @@ impl KeySource {
         if let Some(path) = &settings.jwks_file {
             return Ok(Self::File(path.clone()));
         }
-        let trust = settings.ca_file.clone().map_or(Trust::Machine, Trust::Authorities);
-        let client = Client { identity: None, trust, policy: Policy::default(), protocols: &["http/1.1"] };
+        let trust = settings
+            .ca_file
+            .clone()
+            .map_or(Trust::Machine, Trust::Authorities);
+        let client = Client {
+            identity: None,
+            trust,
+            policy: Policy::default(),
+            protocols: &["http/1.1"],
+        };
         let connector = Connector::new(client).map_err(|error| error.to_string())?;
         Ok(match &settings.jwks_url {
-            Some(url) => Self::Url { url: Url::parse(url)?, connector },
+            Some(url) => Self::Url {
+                url: Url::parse(url)?,
+                connector,
+            },
             None => {
-                let url = Url::parse(&(settings.issuer.trim_end_matches('/').to_owned() + DISCOVERY))?;
-                Self::Discovery { issuer: settings.issuer.clone(), url, connector }
+                let url =
+                    Url::parse(&(settings.issuer.trim_end_matches('/').to_owned() + DISCOVERY))?;
+                Self::Discovery {
+                    issuer: settings.issuer.clone(),
+                    url,
+                    connector,
+                }
             }
         })
     }
@@ -73,9 +96,14 @@ impl KeySource {
                 read.unwrap_or_else(|error| Err(error.to_string()))
             }
             Self::Url { url, connector } => url.fetch(connector).await,
-            Self::Discovery { issuer, url, connector } => {
+            Self::Discovery {
+                issuer,
+                url,
+                connector,
+            } => {
                 let document = url.fetch(connector).await?;
-                let found: Discovered = serde_json::from_slice(&document).map_err(|error| error.to_string())?;
+                let found: Discovered =
+                    serde_json::from_slice(&document).map_err(|error| error.to_string())?;
                 if found.issuer != *issuer {
                     return Err(format!("the discovery document is of {:?}", found.issuer));
                 }
@@ -89,7 +117,9 @@ fn read_file(path: &Path) -> Result<Bytes, String> {
     let file = File::open(path).map_err(|error| error.to_string())?;
     let mut document = Vec::new();
     let beyond = DOCUMENT_BYTES_MAX as u64 + 1;
-    file.take(beyond).read_to_end(&mut document).map_err(|error| error.to_string())?;
+    file.take(beyond)
+        .read_to_end(&mut document)
+        .map_err(|error| error.to_string())?;
     if document.len() > DOCUMENT_BYTES_MAX {
         return Err(format!("it has more than {DOCUMENT_BYTES_MAX} bytes"));
     }

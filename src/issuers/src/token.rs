@@ -82,10 +82,12 @@ pub struct Place {
     pub verbs: Option<Vec<String>>,
 }
 
-/// Reason why a token is refused. It is for logs: the client only learns whether the token has expired.
+/// Reason why a token is refused. It is for logs: the client only learns whether the token has
+/// expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
-    /// The token is not a signed JSON Web Token of an acceptable length, or has unsupported critical headers.
+    /// The token is not a signed JSON Web Token of an acceptable length, or has unsupported
+    /// critical headers.
     #[error("it is malformed")]
     Malformed,
     /// The issuer may not sign with this algorithm.
@@ -121,13 +123,20 @@ pub(crate) struct Claims {
     coord: Option<Vec<Place>>,
 }
 
-/// Reads a field that narrows a token. It refuses `null`, because an issuer may write that for an empty list, which allows nothing.
-fn not_null<'de, D: Deserializer<'de>, T: Deserialize<'de>>(field: D) -> Result<Option<T>, D::Error> {
+/// Reads a field that narrows a token. It refuses `null`, because an issuer may write that for an
+/// empty list, which allows nothing.
+fn not_null<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    field: D,
+) -> Result<Option<T>, D::Error> {
     T::deserialize(field).map(Some)
 }
 
 /// Checks the header of a token. Other fields, above all named keys, are ignored.
-pub(crate) fn check_head(head: &Header, algorithms: &[Algorithm], accepts_plain: bool) -> Result<(), Refusal> {
+pub(crate) fn check_head(
+    head: &Header,
+    algorithms: &[Algorithm],
+    accepts_plain: bool,
+) -> Result<(), Refusal> {
     let demands = head.crit.is_some() || head.enc.is_some() || head.zip.is_some();
     if demands || head.extras.inner().contains_key("b64") {
         return Err(Refusal::Malformed);
@@ -135,23 +144,38 @@ pub(crate) fn check_head(head: &Header, algorithms: &[Algorithm], accepts_plain:
     if !algorithms.contains(&head.alg) {
         return Err(Refusal::Algorithm);
     }
-    let is_access_token = head.typ.as_ref().is_some_and(|typ| ACCESS_TOKEN.contains(&&*typ.to_ascii_lowercase()));
-    if is_access_token || accepts_plain { Ok(()) } else { Err(Refusal::Type) }
+    let is_access_token = head
+        .typ
+        .as_ref()
+        .is_some_and(|typ| ACCESS_TOKEN.contains(&&*typ.to_ascii_lowercase()));
+    if is_access_token || accepts_plain {
+        Ok(())
+    } else {
+        Err(Refusal::Type)
+    }
 }
 
 impl Claims {
-    /// Returns the token if its claims are within the limits. Times, issuer and audience were checked with the
-    /// signature.
+    /// Returns the token if its claims are within the limits. Times, issuer and audience were
+    /// checked with the signature.
     pub(crate) fn accept(self) -> Result<AccessToken, Refusal> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-        let is_of_now = self.iat.is_none_or(|iat| iat <= now + LEEWAY_S) && self.exp <= now + LIFE_MAX_S + LEEWAY_S;
-        let names_subject =
-            (1..=SUBJECT_BYTES_MAX).contains(&self.sub.len()) && !self.sub.chars().any(char::is_control);
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .map_or(0, |since| since.as_secs());
+        let is_of_now = self.iat.is_none_or(|iat| iat <= now + LEEWAY_S)
+            && self.exp <= now + LIFE_MAX_S + LEEWAY_S;
+        let names_subject = (1..=SUBJECT_BYTES_MAX).contains(&self.sub.len())
+            && !self.sub.chars().any(char::is_control);
         if !is_of_now || !names_subject {
             return Err(Refusal::Claims);
         }
-        let scopes =
-            self.scope.unwrap_or_default().split(' ').filter(|scope| !scope.is_empty()).map(str::to_owned).collect();
+        let scopes = self
+            .scope
+            .unwrap_or_default()
+            .split(' ')
+            .filter(|scope| !scope.is_empty())
+            .map(str::to_owned)
+            .collect();
         Ok(AccessToken {
             issuer: self.iss,
             subject: self.sub,
@@ -168,7 +192,9 @@ impl Claims {
 pub(crate) fn refusal_of(error: &jwt::errors::Error) -> Refusal {
     match error.kind() {
         ErrorKind::ExpiredSignature => Refusal::Expired,
-        ErrorKind::InvalidSignature | ErrorKind::InvalidEcdsaKey | ErrorKind::InvalidRsaKey(_) => Refusal::Signature,
+        ErrorKind::InvalidSignature | ErrorKind::InvalidEcdsaKey | ErrorKind::InvalidRsaKey(_) => {
+            Refusal::Signature
+        }
         ErrorKind::InvalidAlgorithm => Refusal::Algorithm,
         _ => Refusal::Claims,
     }

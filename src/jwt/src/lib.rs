@@ -1,19 +1,23 @@
 //! JSON Web Tokens: `jsonwebtoken`, with ring for the signatures.
 //!
-//! Only this crate uses the library directly. Each function here first installs ring as the provider of the library.
-//! Keys, claims and rules belong to the callers.
+//! Only this crate uses the library directly. Each function here first installs ring as the
+//! provider of the library. Keys, claims and rules belong to the callers.
 
 mod provider;
 
 use jsonwebtoken::crypto;
-pub use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, EncodingKey, Header, TokenData, Validation};
+pub use jsonwebtoken::{
+    Algorithm, AlgorithmFamily, DecodingKey, EncodingKey, Header, TokenData, Validation,
+};
 pub use jsonwebtoken::{decode_header, errors, get_current_timestamp};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// Public keys as JSON.
 pub mod jwk {
-    pub use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyOperations, PublicKeyUse};
+    pub use jsonwebtoken::jwk::{
+        AlgorithmParameters, EllipticCurve, Jwk, KeyOperations, PublicKeyUse,
+    };
 
     use super::{Algorithm, EncodingKey, errors, provider};
 
@@ -33,10 +37,15 @@ pub mod jwk {
 /// # Errors
 ///
 /// The key does not fit the algorithm, or cannot be read.
-pub fn verifying_half(key: &EncodingKey, algorithm: Algorithm) -> Result<DecodingKey, errors::Error> {
+pub fn verifying_half(
+    key: &EncodingKey,
+    algorithm: Algorithm,
+) -> Result<DecodingKey, errors::Error> {
     match algorithm.family() {
         // The library can derive the public half from only one of the two forms of such keys.
-        AlgorithmFamily::Ed => provider::ed_public(key.as_bytes()).map(|public| DecodingKey::from_ed_der(&public)),
+        AlgorithmFamily::Ed => {
+            provider::ed_public(key.as_bytes()).map(|public| DecodingKey::from_ed_der(&public))
+        }
         _ => DecodingKey::from_jwk(&jwk::public_half(key, algorithm)?),
     }
 }
@@ -46,12 +55,17 @@ pub fn verifying_half(key: &EncodingKey, algorithm: Algorithm) -> Result<Decodin
 /// # Errors
 ///
 /// The key does not fit the algorithm, or cannot be read; the claims have no JSON form.
-pub fn encode<T: Serialize>(header: &Header, claims: &T, key: &EncodingKey) -> Result<String, errors::Error> {
+pub fn encode<T: Serialize>(
+    header: &Header,
+    claims: &T,
+    key: &EncodingKey,
+) -> Result<String, errors::Error> {
     provider::install();
     jsonwebtoken::encode(header, claims, key)
 }
 
-/// Returns the content of a token, if its signature is that of `key` and its claims pass `validation`.
+/// Returns the content of a token, if its signature is that of `key` and its claims pass
+/// `validation`.
 ///
 /// # Errors
 ///
@@ -70,7 +84,11 @@ pub fn decode<T: DeserializeOwned>(
 /// # Errors
 ///
 /// The key does not fit the algorithm, or cannot be read.
-pub fn sign(message: &[u8], key: &EncodingKey, algorithm: Algorithm) -> Result<String, errors::Error> {
+pub fn sign(
+    message: &[u8],
+    key: &EncodingKey,
+    algorithm: Algorithm,
+) -> Result<String, errors::Error> {
     provider::install();
     crypto::sign(message, key, algorithm)
 }

@@ -9,11 +9,13 @@ use jsonwebtoken::signature::{self, Signer, Verifier};
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, EncodingKey};
 use ring::rand::SystemRandom;
 use ring::signature::{
-    ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED, ECDSA_P384_SHA384_FIXED_SIGNING,
-    ED25519, EcdsaKeyPair, Ed25519KeyPair, KeyPair, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384,
-    RSA_PKCS1_2048_8192_SHA512, RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RSA_PSS_2048_8192_SHA256,
-    RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512, RSA_PSS_SHA256, RSA_PSS_SHA384, RSA_PSS_SHA512, RsaEncoding,
-    RsaKeyPair, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
+    ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED,
+    ECDSA_P384_SHA384_FIXED_SIGNING, ED25519, EcdsaKeyPair, Ed25519KeyPair, KeyPair,
+    RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512,
+    RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RSA_PSS_2048_8192_SHA256,
+    RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512, RSA_PSS_SHA256, RSA_PSS_SHA384,
+    RSA_PSS_SHA512, RsaEncoding, RsaKeyPair, RsaParameters, RsaPublicKeyComponents,
+    UnparsedPublicKey, VerificationAlgorithm,
 };
 use ring::{digest, hmac};
 
@@ -61,7 +63,9 @@ fn signer(algorithm: &Algorithm, key: &EncodingKey) -> Result<Box<dyn JwtSigner>
     }
     let bytes = key.as_bytes();
     let private = match algorithm.family() {
-        AlgorithmFamily::Hmac => PrivateKey::Secret(hmac::Key::new(hmac_algorithm(*algorithm), bytes)),
+        AlgorithmFamily::Hmac => {
+            PrivateKey::Secret(hmac::Key::new(hmac_algorithm(*algorithm), bytes))
+        }
         AlgorithmFamily::Rsa => PrivateKey::Rsa(rsa_key(bytes)?, rsa_encoding(*algorithm)),
         AlgorithmFamily::Ec => PrivateKey::Ec(ec_key(bytes, *algorithm)?),
         AlgorithmFamily::Ed => PrivateKey::Ed(ed_key(bytes)?),
@@ -77,10 +81,15 @@ impl Signer<Vec<u8>> for RingSigner {
             PrivateKey::Secret(key) => hmac::sign(key, message).as_ref().to_vec(),
             PrivateKey::Rsa(key, encoding) => {
                 let mut signed = vec![0; key.public().modulus_len()];
-                key.sign(*encoding, &random, message, &mut signed).map_err(refused)?;
+                key.sign(*encoding, &random, message, &mut signed)
+                    .map_err(refused)?;
                 signed
             }
-            PrivateKey::Ec(key) => key.sign(&random, message).map_err(refused)?.as_ref().to_vec(),
+            PrivateKey::Ec(key) => key
+                .sign(&random, message)
+                .map_err(refused)?
+                .as_ref()
+                .to_vec(),
             PrivateKey::Ed(key) => key.sign(message).as_ref().to_vec(),
         })
     }
@@ -110,10 +119,14 @@ impl Verifier<Vec<u8>> for RingVerifier {
             (DecodingKeyKind::RsaModulusExponent { n, e }, _) => {
                 RsaPublicKeyComponents { n, e }.verify(rsa_parameters(self.0), message, signed)
             }
-            (DecodingKeyKind::SecretOrDer(key), AlgorithmFamily::Hmac) => {
-                hmac::verify(&hmac::Key::new(hmac_algorithm(self.0), key), message, signed)
+            (DecodingKeyKind::SecretOrDer(key), AlgorithmFamily::Hmac) => hmac::verify(
+                &hmac::Key::new(hmac_algorithm(self.0), key),
+                message,
+                signed,
+            ),
+            (DecodingKeyKind::SecretOrDer(key), AlgorithmFamily::Rsa) => {
+                by(rsa_parameters(self.0), key)
             }
-            (DecodingKeyKind::SecretOrDer(key), AlgorithmFamily::Rsa) => by(rsa_parameters(self.0), key),
             (DecodingKeyKind::SecretOrDer(key), AlgorithmFamily::Ec) => match self.0 {
                 Algorithm::ES384 => by(&ECDSA_P384_SHA384_FIXED, key),
                 _ => by(&ECDSA_P256_SHA256_FIXED, key),
@@ -169,10 +182,12 @@ fn ec_key(pkcs8: &[u8], algorithm: Algorithm) -> Result<EcdsaKeyPair, Error> {
         Algorithm::ES384 => &ECDSA_P384_SHA384_FIXED_SIGNING,
         _ => &ECDSA_P256_SHA256_FIXED_SIGNING,
     };
-    EcdsaKeyPair::from_pkcs8(signing, pkcs8, &SystemRandom::new()).map_err(|_| ErrorKind::InvalidEcdsaKey.into())
+    EcdsaKeyPair::from_pkcs8(signing, pkcs8, &SystemRandom::new())
+        .map_err(|_| ErrorKind::InvalidEcdsaKey.into())
 }
 
-/// Reads an Ed25519 key. Its public half may be missing, because `openssl` writes such keys without it.
+/// Reads an Ed25519 key. Its public half may be missing, because `openssl` writes such keys without
+/// it.
 fn ed_key(pkcs8: &[u8]) -> Result<Ed25519KeyPair, Error> {
     Ed25519KeyPair::from_pkcs8_maybe_unchecked(pkcs8).map_err(|_| ErrorKind::InvalidEddsaKey.into())
 }
@@ -182,7 +197,10 @@ fn components(key: &ring::rsa::PublicKey) -> (Vec<u8>, Vec<u8>) {
     (n, e)
 }
 
-fn ec_components(pkcs8: &[u8], algorithm: Algorithm) -> Result<(EllipticCurve, Vec<u8>, Vec<u8>), Error> {
+fn ec_components(
+    pkcs8: &[u8],
+    algorithm: Algorithm,
+) -> Result<(EllipticCurve, Vec<u8>, Vec<u8>), Error> {
     let curve = match algorithm {
         Algorithm::ES256 => EllipticCurve::P256,
         Algorithm::ES384 => EllipticCurve::P384,

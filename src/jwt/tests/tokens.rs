@@ -11,8 +11,12 @@ fn tokens() -> impl Iterator<Item = (Algorithm, &'static str, DecodingKey)> {
     include_str!("tokens.txt").lines().skip(1).map(|line| {
         let mut words = line.splitn(3, ' ');
         let mut next = || words.next().expect("three words");
-        let (algorithm, token, key) = (next().parse::<Algorithm>().expect("an algorithm"), next(), next());
-        let pem = key.replace("KEY-----M", "KEY-----\nM").replace("-----END", "\n-----END");
+        let algorithm = next().parse::<Algorithm>().expect("an algorithm");
+        let token = next();
+        let key = next();
+        let pem = key
+            .replace("KEY-----M", "KEY-----\nM")
+            .replace("-----END", "\n-----END");
         let key = match algorithm.family() {
             AlgorithmFamily::Hmac => Ok(DecodingKey::from_secret(key.as_bytes())),
             AlgorithmFamily::Rsa => DecodingKey::from_rsa_pem(pem.as_bytes()),
@@ -28,7 +32,11 @@ fn tokens_of_another_implementation_are_accepted() {
     let mut count = 0;
     for (algorithm, token, key) in tokens() {
         let decoded = jwt::decode::<Value>(token, &key, &Validation::new(algorithm));
-        assert_eq!(decoded.expect("a valid token").claims["sub"], "billing", "{algorithm:?}");
+        assert_eq!(
+            decoded.expect("a valid token").claims["sub"],
+            "billing",
+            "{algorithm:?}"
+        );
         count += 1;
     }
     assert_eq!(count, 12, "every algorithm of the library");
@@ -40,17 +48,28 @@ fn a_changed_claim_breaks_the_signature() {
         // Another letter within the claims, which stay valid JSON.
         let changed = token.replacen("eyJzdWIiOiJi", "eyJzdWIiOiJj", 1);
         assert_ne!(changed, token);
-        let refused = jwt::decode::<Value>(&changed, &key, &Validation::new(algorithm)).expect_err("a forged token");
-        assert_eq!(*refused.kind(), jwt::errors::ErrorKind::InvalidSignature, "{algorithm:?}");
+        let refused = jwt::decode::<Value>(&changed, &key, &Validation::new(algorithm))
+            .expect_err("a forged token");
+        assert_eq!(
+            *refused.kind(),
+            jwt::errors::ErrorKind::InvalidSignature,
+            "{algorithm:?}"
+        );
     }
 }
 
 #[test]
 fn the_public_half_checks_what_the_private_one_signed() {
     let rsa = include_bytes!("../../issuers/src/tests/rsa.pem");
-    let new = |kind| rcgen::KeyPair::generate_for(kind).expect("a key").serialize_pem();
-    let p256 = EncodingKey::from_ec_pem(new(&rcgen::PKCS_ECDSA_P256_SHA256).as_bytes()).expect("a key");
-    let p384 = EncodingKey::from_ec_pem(new(&rcgen::PKCS_ECDSA_P384_SHA384).as_bytes()).expect("a key");
+    let new = |kind| {
+        rcgen::KeyPair::generate_for(kind)
+            .expect("a key")
+            .serialize_pem()
+    };
+    let p256 =
+        EncodingKey::from_ec_pem(new(&rcgen::PKCS_ECDSA_P256_SHA256).as_bytes()).expect("a key");
+    let p384 =
+        EncodingKey::from_ec_pem(new(&rcgen::PKCS_ECDSA_P384_SHA384).as_bytes()).expect("a key");
     let ed = EncodingKey::from_ed_pem(ED25519).expect("a key");
     let rsa = EncodingKey::from_rsa_pem(rsa).expect("a key");
     for (algorithm, key) in [
@@ -64,7 +83,12 @@ fn the_public_half_checks_what_the_private_one_signed() {
         (Algorithm::PS384, &rsa),
         (Algorithm::PS512, &rsa),
     ] {
-        let token = jwt::encode(&Header::new(algorithm), &json!({"exp": 4_294_967_295_u64}), key).expect("a token");
+        let token = jwt::encode(
+            &Header::new(algorithm),
+            &json!({"exp": 4_294_967_295_u64}),
+            key,
+        )
+        .expect("a token");
         let public = jwt::verifying_half(key, algorithm).expect("its public half");
         let decoded = jwt::decode::<Value>(&token, &public, &Validation::new(algorithm));
         assert_eq!(decoded.expect("a valid token").header.alg, algorithm);

@@ -1,4 +1,5 @@
-//! Cluster-wide alarms, in etcd's kinds and one more. The state machine keeps them; members raise and end them.
+//! Cluster-wide alarms, in etcd's kinds and one more. The state machine keeps them; members raise
+//! and end them.
 
 use std::fmt;
 
@@ -11,10 +12,11 @@ use crate::{CodecError, MemberId, Wire, wire};
 pub enum AlarmKind {
     /// The store quota is exhausted: writes that add data are refused.
     NoSpace = 1,
-    /// A member's data differ from the others': writes that would spread the difference are refused.
+    /// A member's data differ from the others': writes that would spread the difference are
+    /// refused.
     Corrupt = 2,
-    /// A member's disk is nearly full. This alarm refuses nothing: the other members have space. The name is from
-    /// Kubernetes; etcd has no such alarm.
+    /// A member's disk is nearly full. This alarm refuses nothing: the other members have space.
+    /// The name is from Kubernetes; etcd has no such alarm.
     DiskPressure = 100,
 }
 
@@ -37,7 +39,9 @@ impl AlarmKind {
     /// The kind of that number.
     #[must_use]
     pub fn of_number(number: u8) -> Option<Self> {
-        [Self::NoSpace, Self::Corrupt, Self::DiskPressure].into_iter().find(|kind| kind.number() == number)
+        [Self::NoSpace, Self::Corrupt, Self::DiskPressure]
+            .into_iter()
+            .find(|kind| kind.number() == number)
     }
 }
 
@@ -114,11 +118,22 @@ mod tests {
 
     #[test]
     fn numbers_and_texts_are_etcds() {
-        for kind in [AlarmKind::NoSpace, AlarmKind::Corrupt, AlarmKind::DiskPressure] {
+        for kind in [
+            AlarmKind::NoSpace,
+            AlarmKind::Corrupt,
+            AlarmKind::DiskPressure,
+        ] {
             assert_eq!(AlarmKind::of_number(kind.number()), Some(kind));
         }
-        assert_eq!((AlarmKind::of_number(0), AlarmKind::of_number(3)), (None, None));
-        let alarm = Alarm { kind: AlarmKind::NoSpace, member: MemberId::new(7), cause: AlarmCause::Watch };
+        assert_eq!(
+            (AlarmKind::of_number(0), AlarmKind::of_number(3)),
+            (None, None)
+        );
+        let alarm = Alarm {
+            kind: AlarmKind::NoSpace,
+            member: MemberId::new(7),
+            cause: AlarmCause::Watch,
+        };
         assert_eq!(alarm.to_string(), "memberID:7 alarm:NOSPACE");
     }
 }

@@ -1,5 +1,5 @@
-//! Changes that the state machine made when it applied a group of log entries. Watchers, waiters and the lease keeper
-//! get only these.
+//! Changes that the state machine made when it applied a group of log entries. Watchers, waiters
+//! and the lease keeper get only these.
 
 use std::sync::Arc;
 

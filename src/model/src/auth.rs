@@ -112,8 +112,8 @@ pub enum AuthCommand {
         /// The range as it was granted.
         range: KeyRange,
     },
-    /// Gives a token to a user whose password was right. Refused if the auth store has changed since the password was
-    /// checked.
+    /// Gives a token to a user whose password was right. Refused if the auth store has changed
+    /// since the password was checked.
     GrantToken {
         /// The user.
         user: String,
@@ -152,7 +152,9 @@ impl Wire for TokenDigest {
 
     fn get(from: &mut Bytes) -> Result<Self, CodecError> {
         let digest = Bytes::get(from)?.as_ref().try_into();
-        digest.map(Self).map_err(|_| CodecError::new("a digest of another length"))
+        digest
+            .map(Self)
+            .map_err(|_| CodecError::new("a digest of another length"))
     }
 }
 
@@ -161,15 +163,17 @@ impl AuthCommand {
     ///
     /// # Errors
     ///
-    /// [`Rejection::UserNameEmpty`], [`Rejection::RoleNameEmpty`]; [`Rejection::RequestTooLarge`] for a new name of
-    /// more than [`AUTH_NAME_BYTES_MAX`]; [`Rejection::InvalidAuthManagement`] for a range that holds no key.
+    /// [`Rejection::UserNameEmpty`], [`Rejection::RoleNameEmpty`]; [`Rejection::RequestTooLarge`]
+    /// for a new name of more than [`AUTH_NAME_BYTES_MAX`]; [`Rejection::InvalidAuthManagement`]
+    /// for a range that holds no key.
     pub fn check(&self) -> Result<(), Rejection> {
         match self {
             Self::UserAdd { name, .. } => check_name(name, Rejection::UserNameEmpty),
             Self::RoleAdd { name } => check_name(name, Rejection::RoleNameEmpty),
-            Self::RoleGrantPermission { permission: Permission { range, .. }, .. }
-                if range.start().is_empty() || range.is_empty() =>
-            {
+            Self::RoleGrantPermission {
+                permission: Permission { range, .. },
+                ..
+            } if range.start().is_empty() || range.is_empty() => {
                 Err(Rejection::InvalidAuthManagement)
             }
             Self::Enable
@@ -199,9 +203,19 @@ mod tests {
     use super::*;
 
     fn grant(key: &'static str, range_end: &'static str) -> Result<(), Rejection> {
-        let range = KeyRange::from_wire(Bytes::from_static(key.as_bytes()), Bytes::from_static(range_end.as_bytes()));
-        let permission = Permission { access: Access::Read, range };
-        AuthCommand::RoleGrantPermission { role: "r".to_owned(), permission }.check()
+        let range = KeyRange::from_wire(
+            Bytes::from_static(key.as_bytes()),
+            Bytes::from_static(range_end.as_bytes()),
+        );
+        let permission = Permission {
+            access: Access::Read,
+            range,
+        };
+        AuthCommand::RoleGrantPermission {
+            role: "r".to_owned(),
+            permission,
+        }
+        .check()
     }
 
     #[test]
@@ -210,17 +224,41 @@ mod tests {
             assert_eq!(grant(key, range_end), Ok(()), "{key:?} {range_end:?}");
         }
         for (key, range_end) in [("", ""), ("", "\0"), ("", "b"), ("b", "b"), ("b", "a")] {
-            assert_eq!(grant(key, range_end), Err(Rejection::InvalidAuthManagement), "{key:?} {range_end:?}");
+            assert_eq!(
+                grant(key, range_end),
+                Err(Rejection::InvalidAuthManagement),
+                "{key:?} {range_end:?}"
+            );
         }
     }
 
     #[test]
     fn new_names_are_bounded() {
-        let user = |length| AuthCommand::UserAdd { name: "u".repeat(length), password: None }.check();
-        let role = |length| AuthCommand::RoleAdd { name: "r".repeat(length) }.check();
-        assert_eq!((user(0), role(0)), (Err(Rejection::UserNameEmpty), Err(Rejection::RoleNameEmpty)));
-        assert_eq!((user(AUTH_NAME_BYTES_MAX), role(AUTH_NAME_BYTES_MAX)), (Ok(()), Ok(())));
+        let user = |length| {
+            AuthCommand::UserAdd {
+                name: "u".repeat(length),
+                password: None,
+            }
+            .check()
+        };
+        let role = |length| {
+            AuthCommand::RoleAdd {
+                name: "r".repeat(length),
+            }
+            .check()
+        };
+        assert_eq!(
+            (user(0), role(0)),
+            (Err(Rejection::UserNameEmpty), Err(Rejection::RoleNameEmpty))
+        );
+        assert_eq!(
+            (user(AUTH_NAME_BYTES_MAX), role(AUTH_NAME_BYTES_MAX)),
+            (Ok(()), Ok(()))
+        );
         let too_large = Err(Rejection::RequestTooLarge);
-        assert_eq!((user(AUTH_NAME_BYTES_MAX + 1), role(AUTH_NAME_BYTES_MAX + 1)), (too_large, too_large));
+        assert_eq!(
+            (user(AUTH_NAME_BYTES_MAX + 1), role(AUTH_NAME_BYTES_MAX + 1)),
+            (too_large, too_large)
+        );
     }
 }

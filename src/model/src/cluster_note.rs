@@ -23,7 +23,8 @@ pub struct Succession {
     pub cluster: ClusterId,
     /// Its last entry that the new cluster took over.
     pub last: LogId,
-    /// Time of the succession in milliseconds since 1970, by the clock of the member that continued.
+    /// Time of the succession in milliseconds since 1970, by the clock of the member that
+    /// continued.
     pub time_ms: u64,
     /// The name of that member.
     pub name: String,
@@ -34,5 +35,10 @@ wire! { ClusterNote:
     2 succession => Succession(succession),
 }
 
-wire!(Succession { cluster, last, time_ms, name });
+wire!(Succession {
+    cluster,
+    last,
+    time_ms,
+    name
+});
 wire!(LogId { term, index });

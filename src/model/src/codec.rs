@@ -1,4 +1,5 @@
-//! Binary form of a [`Proposal`]: the content of a log entry, and of a proposal that one member forwards to another.
+//! Binary form of a [`Proposal`]: the content of a log entry, and of a proposal that one member
+//! forwards to another.
 //!
 //! ```text
 //! proposal  = 1 id:u64 proposed_at_ms:u64 user:text auth_revision:u64 command
@@ -8,8 +9,8 @@
 //!
 //! The first byte is greater by 16 if the proposal [has a turn](Proposal::has_turn).
 //!
-//! Decoding refuses unknown tags, trailing bytes and transactions nested deeper than [`DEPTH_MAX`]. `wire.rs` defines
-//! the forms of the fields.
+//! Decoding refuses unknown tags, trailing bytes and transactions nested deeper than [`DEPTH_MAX`].
+//! `wire.rs` defines the forms of the fields.
 
 use std::sync::Arc;
 
@@ -18,8 +19,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::auth::GRANT_TOKEN;
 use crate::wire::{CodecError, Wire, put_bytes};
 use crate::{
-    Command, Compare, CompareResult, DeleteRequest, Grant, Identity, LeaseCheckpoint, Op, Operand, Proposal,
-    PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest, wire,
+    Command, Compare, CompareResult, DeleteRequest, Grant, Identity, LeaseCheckpoint, Op, Operand,
+    Proposal, PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest, wire,
 };
 
 /// The first byte of a proposal.
@@ -32,7 +33,8 @@ mod format {
     pub(super) const HAS_TURN: u8 = 16;
 }
 
-/// Maximum nesting of transactions. The limit on operations is lower, so no valid request reaches it.
+/// Maximum nesting of transactions. The limit on operations is lower, so no valid request reaches
+/// it.
 pub const DEPTH_MAX: usize = 130;
 
 /// Bytes of a proposal before the user's name: format, id, time.
@@ -51,9 +53,22 @@ impl Proposal {
             _ => 128,
         };
         let mut out = BytesMut::with_capacity(96 + payload_bytes);
-        let Identity { user, auth_revision, grant, user_tenant: _ } = &self.identity;
-        let number = if grant.is_some() { format::GRANTED } else { format::PLAIN };
-        out.put_u8(if self.has_turn { number | format::HAS_TURN } else { number });
+        let Identity {
+            user,
+            auth_revision,
+            grant,
+            user_tenant: _,
+        } = &self.identity;
+        let number = if grant.is_some() {
+            format::GRANTED
+        } else {
+            format::PLAIN
+        };
+        out.put_u8(if self.has_turn {
+            number | format::HAS_TURN
+        } else {
+            number
+        });
         self.id.put(&mut out);
         self.proposed_at_ms.put(&mut out);
         user.put(&mut out);
@@ -76,8 +91,10 @@ impl Proposal {
         if !is_known(format) {
             return Err(CodecError::new("unknown format number"));
         }
-        let (id, proposed_at_ms) = (u64::get(from)?, u64::get(from)?);
-        let (user, auth_revision) = (String::get(from)?, u64::get(from)?);
+        let id = u64::get(from)?;
+        let proposed_at_ms = u64::get(from)?;
+        let user = String::get(from)?;
+        let auth_revision = u64::get(from)?;
         let grant = match format & !format::HAS_TURN {
             format::GRANTED => Some(Arc::new(Grant::decode(Bytes::get(from)?)?)),
             _ => None,
@@ -87,21 +104,27 @@ impl Proposal {
         Ok(Self {
             id,
             proposed_at_ms,
-            identity: Identity { user, auth_revision, grant, user_tenant: None },
+            identity: Identity {
+                user,
+                auth_revision,
+                grant,
+                user_tenant: None,
+            },
             command,
             has_turn,
         })
     }
 
-    /// The id of the proposal in `encoded`, without decoding the rest; none if the bytes are no proposal.
+    /// The id of the proposal in `encoded`, without decoding the rest; none if the bytes are no
+    /// proposal.
     #[must_use]
     pub fn id_of(encoded: &[u8]) -> Option<u64> {
         let (format, id) = encoded.get(..9)?.split_first()?;
         is_known(*format).then(|| u64::from_le_bytes(id.try_into().expect("eight bytes")))
     }
 
-    /// Whether the proposal in `encoded` releases something that other clients may wait for: it ends or shortens
-    /// a lease, or is a recipe for which `is_release` is true. Nothing is decoded.
+    /// Whether the proposal in `encoded` releases something that other clients may wait for: it
+    /// ends or shortens a lease, or is a recipe for which `is_release` is true. Nothing is decoded.
     #[must_use]
     pub fn is_release(encoded: &[u8], is_release: impl FnOnce(&[u8]) -> bool) -> bool {
         match command_of(encoded).and_then(<[u8]>::split_first) {
@@ -111,11 +134,15 @@ impl Proposal {
         }
     }
 
-    /// Whether a keepalive or a login can wait for the proposal in `encoded`: it saves the remaining time of leases, or
-    /// grants a token. Only members create these commands. Nothing is decoded.
+    /// Whether a keepalive or a login can wait for the proposal in `encoded`: it saves the
+    /// remaining time of leases, or grants a token. Only members create these commands. Nothing is
+    /// decoded.
     #[must_use]
     pub fn is_vital(encoded: &[u8]) -> bool {
-        matches!(command_of(encoded), Some([LEASE_CHECKPOINT, ..] | [AUTH, GRANT_TOKEN, ..]))
+        matches!(
+            command_of(encoded),
+            Some([LEASE_CHECKPOINT, ..] | [AUTH, GRANT_TOKEN, ..])
+        )
     }
 }
 
@@ -127,7 +154,11 @@ const fn is_known(format: u8) -> bool {
 fn command_of(encoded: &[u8]) -> Option<&[u8]> {
     let auth_revision_bytes = 8;
     let rest = after_bytes(encoded.get(HEAD_BYTES..)?)?.get(auth_revision_bytes..)?;
-    if encoded.first()? & !format::HAS_TURN == format::GRANTED { after_bytes(rest) } else { Some(rest) }
+    if encoded.first()? & !format::HAS_TURN == format::GRANTED {
+        after_bytes(rest)
+    } else {
+        Some(rest)
+    }
 }
 
 /// The rest of `encoded` after a length and as many bytes.
@@ -168,7 +199,8 @@ wire! { Command:
 
 wire!(LeaseCheckpoint { id, remaining });
 
-/// The command behind guards. A guarded command has no guards itself, so that decoding does not recurse.
+/// The command behind guards. A guarded command has no guards itself, so that decoding does not
+/// recurse.
 mod unguarded {
     use super::{Bytes, BytesMut, CodecError, Command, GUARDED, Wire};
 
@@ -211,9 +243,18 @@ impl Wire for PutRequest {
     }
 
     fn get(from: &mut Bytes) -> Result<Self, CodecError> {
-        let (key, value, lease) = (Wire::get(from)?, Wire::get(from)?, Wire::get(from)?);
+        let key = Wire::get(from)?;
+        let value = Wire::get(from)?;
+        let lease = Wire::get(from)?;
         let [prev_kv, ignore_value, ignore_lease] = Wire::get(from)?;
-        Ok(Self { key, value, lease, prev_kv, ignore_value, ignore_lease })
+        Ok(Self {
+            key,
+            value,
+            lease,
+            prev_kv,
+            ignore_value,
+            ignore_lease,
+        })
     }
 }
 
@@ -230,15 +271,22 @@ impl Wire for RangeRequest {
         self.order.put(out);
         self.target.put(out);
         [self.serializable, self.keys_only, self.count_only].put(out);
-        for bound in [self.min_mod_revision, self.max_mod_revision, self.min_create_revision, self.max_create_revision]
-        {
+        for bound in [
+            self.min_mod_revision,
+            self.max_mod_revision,
+            self.min_create_revision,
+            self.max_create_revision,
+        ] {
             bound.put(out);
         }
     }
 
     fn get(from: &mut Bytes) -> Result<Self, CodecError> {
-        let (range, limit, revision) = (Wire::get(from)?, Wire::get(from)?, Wire::get(from)?);
-        let (order, target) = (Wire::get(from)?, Wire::get(from)?);
+        let range = Wire::get(from)?;
+        let limit = Wire::get(from)?;
+        let revision = Wire::get(from)?;
+        let order = Wire::get(from)?;
+        let target = Wire::get(from)?;
         let [serializable, keys_only, count_only] = Wire::get(from)?;
         Ok(Self {
             range,
@@ -257,7 +305,11 @@ impl Wire for RangeRequest {
     }
 }
 
-wire!(Compare { range, result, operand });
+wire!(Compare {
+    range,
+    result,
+    operand
+});
 wire! { CompareResult: 0 => Equal, 1 => Greater, 2 => Less, 3 => NotEqual, 255 => Unknown }
 
 /// Every operand but a value is a number; an unknown one has the number zero.
@@ -329,8 +381,14 @@ fn get_txn(from: &mut Bytes, depth_left: usize) -> Result<TxnRequest, CodecError
         3 => get_txn(from, depth_left).map(Op::Txn),
         _ => Err(CodecError::new("unknown operation")),
     };
-    let branch = |from: &mut Bytes| -> Result<Vec<Op>, CodecError> { (0..u32::get(from)?).map(|_| op(from)).collect() };
-    Ok(TxnRequest { compares: Wire::get(from)?, success: branch(from)?, failure: branch(from)? })
+    let branch = |from: &mut Bytes| -> Result<Vec<Op>, CodecError> {
+        (0..u32::get(from)?).map(|_| op(from)).collect()
+    };
+    Ok(TxnRequest {
+        compares: Wire::get(from)?,
+        success: branch(from)?,
+        failure: branch(from)?,
+    })
 }
 
 #[cfg(test)]

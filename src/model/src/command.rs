@@ -1,4 +1,5 @@
-//! Content of a log entry: a command, its proposer, and all values that the state machine must not choose itself.
+//! Content of a log entry: a command, its proposer, and all values that the state machine must not
+//! choose itself.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -7,11 +8,12 @@ use bytes::Bytes;
 
 use crate::grant::{DIGEST_DIGITS, TENANT_DIGITS};
 use crate::{
-    AlarmChange, AuthCommand, ClusterNote, DeleteRequest, Grant, LeaseId, Level, PutRequest, Revision, SetQuota,
-    TxnRequest,
+    AlarmChange, AuthCommand, ClusterNote, DeleteRequest, Grant, LeaseId, Level, PutRequest,
+    Revision, SetQuota, TxnRequest,
 };
 
-/// A change of the replicated state. A changed behaviour arrives as a new variant, never as a new meaning of an old one.
+/// A change of the replicated state. A changed behaviour arrives as a new variant, never as a new
+/// meaning of an old one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Write a key.
@@ -46,31 +48,35 @@ pub enum Command {
         /// The lease.
         id: LeaseId,
     },
-    /// End an expired lease. Its keys are deleted in one revision, except locks that its session keeps taken during the
-    /// lock delay.
+    /// End an expired lease. Its keys are deleted in one revision, except locks that its session
+    /// keeps taken during the lock delay.
     LeaseExpire {
         /// The lease.
         id: LeaseId,
         /// An unused lease id, to which those locks move.
         stay: LeaseId,
-        /// The [owner](Identity::lease_owner) of the lease. A later lease of another owner with the same id does not end.
+        /// The [owner](Identity::lease_owner) of the lease. A later lease of another owner with the
+        /// same id does not end.
         owner: String,
     },
     /// Save the remaining time to live of leases, so that the next leader continues with it.
     LeaseCheckpoint(Vec<LeaseCheckpoint>),
-    /// Save a shorter remaining time to live of one lease, because the last stream of its session has closed.
+    /// Save a shorter remaining time to live of one lease, because the last stream of its session
+    /// has closed.
     LeaseShorten {
         /// The lease.
         id: LeaseId,
         /// Seconds left.
         remaining: i64,
-        /// The [owner](Identity::lease_owner) of the lease. A later lease of another owner with the same id does not change.
+        /// The [owner](Identity::lease_owner) of the lease. A later lease of another owner with the
+        /// same id does not change.
         owner: String,
     },
     /// A coordination recipe, in the encoding of the `recipes` crate.
     Recipe(Bytes),
-    /// A command that is executed only while claims hold. The claims are checked in the same log entry; if one does not
-    /// hold, the command is refused with [`Rejection::ClaimNotHeld`](crate::Rejection::ClaimNotHeld).
+    /// A command that is executed only while claims hold. The claims are checked in the same log
+    /// entry; if one does not hold, the command is refused with
+    /// [`Rejection::ClaimNotHeld`](crate::Rejection::ClaimNotHeld).
     Guarded {
         /// The claims, in the encoding of the `recipes` crate.
         guards: Bytes,
@@ -103,77 +109,118 @@ pub struct LeaseCheckpoint {
     pub remaining: i64,
 }
 
-/// Identity on whose behalf a command is applied. The port for clients has authenticated it; its permissions are
-/// checked when the command is applied. The default is a client without authentication.
+/// Identity on whose behalf a command is applied. The port for clients has authenticated it; its
+/// permissions are checked when the command is applied. The default is a client without
+/// authentication.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
     /// User name; empty without authentication.
     pub user: String,
     /// Revision of the auth store when the user was authenticated; 0 without authentication.
     pub auth_revision: u64,
-    /// Rights from the access token of an external issuer. Its subject is no user of the auth store: [`Self::user`]
-    /// names issuer and subject. `None` for users, whose rights are in the auth store.
+    /// Rights from the access token of an external issuer. Its subject is no user of the auth
+    /// store: [`Self::user`] names issuer and subject. `None` for users, whose rights are in the
+    /// auth store.
     pub grant: Option<Arc<Grant>>,
     /// Name of a user's [tenant](Self::tenant), if the member has set one. It is not in the log.
     pub user_tenant: Option<String>,
 }
 
-/// Value of [`Identity::auth_revision`] for the cluster itself. No auth store reaches this revision.
+/// Value of [`Identity::auth_revision`] for the cluster itself. No auth store reaches this
+/// revision.
 const OF_THE_CLUSTER: u64 = u64::MAX;
 
 impl Identity {
-    /// The cluster itself, with all permissions. It expires leases, compacts automatically, and returns claims that a
-    /// disconnected client left behind. No client gets this identity.
+    /// The cluster itself, with all permissions. It expires leases, compacts automatically, and
+    /// returns claims that a disconnected client left behind. No client gets this identity.
     #[must_use]
     pub const fn cluster() -> Self {
-        Self { user: String::new(), auth_revision: OF_THE_CLUSTER, grant: None, user_tenant: None }
+        Self {
+            user: String::new(),
+            auth_revision: OF_THE_CLUSTER,
+            grant: None,
+            user_tenant: None,
+        }
     }
 
     /// A user of the auth store, authenticated at its revision `auth_revision`.
     #[must_use]
     pub const fn of_user(name: String, auth_revision: u64) -> Self {
-        Self { user: name, auth_revision, grant: None, user_tenant: None }
+        Self {
+            user: name,
+            auth_revision,
+            grant: None,
+            user_tenant: None,
+        }
     }
 
     /// The subject of an access token.
     #[must_use]
     pub const fn of_subject(name: String, grant: Arc<Grant>) -> Self {
-        Self { user: name, auth_revision: 0, grant: Some(grant), user_tenant: None }
+        Self {
+            user: name,
+            auth_revision: 0,
+            grant: Some(grant),
+            user_tenant: None,
+        }
     }
 
-    /// The same user, as a [tenant](Self::tenant) of all its logins from the revision `since` of the auth store.
+    /// The same user, as a [tenant](Self::tenant) of all its logins from the revision `since` of
+    /// the auth store.
     #[must_use]
     pub fn with_logins_since(self, since: u64) -> Self {
-        Self { user_tenant: Some(format!("{since}:{}", self.user)), ..self }
+        Self {
+            user_tenant: Some(format!("{since}:{}", self.user)),
+            ..self
+        }
     }
 
-    /// The name under which it shares turns and limits with other clients. A user is its own tenant. All subjects of
-    /// one issuer with rights in the same namespaces are one tenant, because a client can get tokens for many subjects.
+    /// The name under which it shares turns and limits with other clients. A user is its own
+    /// tenant. All subjects of one issuer with rights in the same namespaces are one tenant,
+    /// because a client can get tokens for many subjects.
     #[must_use]
     pub fn tenant(&self) -> &str {
-        let of_grant = self.grant.as_ref().and_then(|grant| grant.tenant.as_deref());
-        of_grant.or(self.user_tenant.as_deref()).unwrap_or(&self.user)
+        let of_grant = self
+            .grant
+            .as_ref()
+            .and_then(|grant| grant.tenant.as_deref());
+        of_grant
+            .or(self.user_tenant.as_deref())
+            .unwrap_or(&self.user)
     }
 
     /// The name under which it has the limits that it does not share with its tenant.
     #[must_use]
     pub fn client(&self) -> Cow<'_, str> {
-        if self.grant.is_some() { self.owner() } else { Cow::Borrowed(self.tenant()) }
+        if self.grant.is_some() {
+            self.owner()
+        } else {
+            Cow::Borrowed(self.tenant())
+        }
     }
 
     /// The name of the user or the subject in the name of a [client](Self::client).
     #[must_use]
     pub fn name_in(client: &str) -> &str {
-        client.strip_prefix('\0').or_else(|| Some(client.split_once(':')?.1)).unwrap_or(client)
+        client
+            .strip_prefix('\0')
+            .or_else(|| Some(client.split_once(':')?.1))
+            .unwrap_or(client)
     }
 
-    /// Its name as the owner of stored answers. A subject has a mark, because a user can have the same name.
+    /// Its name as the owner of stored answers. A subject has a mark, because a user can have the
+    /// same name.
     #[must_use]
     pub fn owner(&self) -> Cow<'_, str> {
-        if self.grant.is_some() { format!("\0{}", self.user).into() } else { Cow::Borrowed(&self.user) }
+        if self.grant.is_some() {
+            format!("\0{}", self.user).into()
+        } else {
+            Cow::Borrowed(&self.user)
+        }
     }
 
-    /// Its name as the owner of a lease that it grants. For a subject, hashes of the token's tenant and rights follow.
+    /// Its name as the owner of a lease that it grants. For a subject, hashes of the token's tenant
+    /// and rights follow.
     #[must_use]
     pub fn lease_owner(&self) -> Cow<'_, str> {
         match &self.grant {
@@ -185,21 +232,39 @@ impl Identity {
     /// Whether `lease_owner` is this user, or this subject with any rights.
     #[must_use]
     pub fn owns(&self, lease_owner: &str) -> bool {
-        let digits = if self.grant.is_some() { DIGEST_DIGITS } else { 0 };
-        lease_owner.strip_prefix(&*self.owner()).is_some_and(|digest| digest.len() == digits)
+        let digits = if self.grant.is_some() {
+            DIGEST_DIGITS
+        } else {
+            0
+        };
+        lease_owner
+            .strip_prefix(&*self.owner())
+            .is_some_and(|digest| digest.len() == digits)
     }
 
-    /// The [owner](Self::owner) in a [lease owner](Self::lease_owner), without the hashes of a token.
+    /// The [owner](Self::owner) in a [lease owner](Self::lease_owner), without the hashes of a
+    /// token.
     #[must_use]
     pub fn owner_in(lease_owner: &str) -> &str {
-        let digits = if lease_owner.starts_with('\0') { DIGEST_DIGITS } else { 0 };
-        lease_owner.len().checked_sub(digits).and_then(|end| lease_owner.get(..end)).unwrap_or(lease_owner)
+        let digits = if lease_owner.starts_with('\0') {
+            DIGEST_DIGITS
+        } else {
+            0
+        };
+        lease_owner
+            .len()
+            .checked_sub(digits)
+            .and_then(|end| lease_owner.get(..end))
+            .unwrap_or(lease_owner)
     }
 
-    /// A name for the [tenant](Self::tenant) of a [lease owner](Self::lease_owner): the user, or the hash of a token's tenant.
+    /// A name for the [tenant](Self::tenant) of a [lease owner](Self::lease_owner): the user, or
+    /// the hash of a token's tenant.
     #[must_use]
     pub fn tenant_in(lease_owner: &str) -> &str {
-        lease_owner[Self::owner_in(lease_owner).len()..].get(..TENANT_DIGITS).unwrap_or(lease_owner)
+        lease_owner[Self::owner_in(lease_owner).len()..]
+            .get(..TENANT_DIGITS)
+            .unwrap_or(lease_owner)
     }
 
     /// Whether it is a user of the auth store.
@@ -220,13 +285,14 @@ impl Identity {
 pub struct Proposal {
     /// Id of the proposal, unique for its proposer.
     pub id: u64,
-    /// The proposer's wall clock in milliseconds since 1970. It is for records that people read, never for decisions.
+    /// The proposer's wall clock in milliseconds since 1970. It is for records that people read,
+    /// never for decisions.
     pub proposed_at_ms: u64,
     /// Identity on whose behalf the command runs.
     pub identity: Identity,
     /// The command.
     pub command: Command,
-    /// Whether the proposer paces the command as a long one. If not, the state machine can refuse it with
-    /// [`Rejection::NeedsTurn`](crate::Rejection::NeedsTurn).
+    /// Whether the proposer paces the command as a long one. If not, the state machine can refuse
+    /// it with [`Rejection::NeedsTurn`](crate::Rejection::NeedsTurn).
     pub has_turn: bool,
 }

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Counts of durations by `N` upper bounds; longer ones are counted apart. Shared between threads. Each number is
-/// exact, but they are not read at the same instant.
+/// Counts of durations by `N` upper bounds; longer ones are counted apart. Shared between threads.
+/// Each number is exact, but they are not read at the same instant.
 #[derive(Debug)]
 pub struct Durations<const N: usize> {
     bounds: [Duration; N],
@@ -16,8 +16,8 @@ pub struct Durations<const N: usize> {
 /// The numbers of [`Durations`] at one moment.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DurationCounts {
-    /// (upper bound in seconds, number of durations between the previous bound and this one); the last bound is
-    /// `f64::INFINITY`.
+    /// (upper bound in seconds, number of durations between the previous bound and this one); the
+    /// last bound is `f64::INFINITY`.
     pub buckets: Vec<(f64, u64)>,
     /// Number of all durations.
     pub count: u64,
@@ -30,7 +30,12 @@ impl<const N: usize> Durations<N> {
     #[must_use]
     pub fn new(bounds: [Duration; N]) -> Self {
         let counts = std::array::from_fn(|_| AtomicU64::default());
-        Self { bounds, counts, longer: AtomicU64::default(), micros: AtomicU64::default() }
+        Self {
+            bounds,
+            counts,
+            longer: AtomicU64::default(),
+            micros: AtomicU64::default(),
+        }
     }
 
     /// Creates a histogram with upper bounds that double from `first` on.
@@ -47,19 +52,36 @@ impl<const N: usize> Durations<N> {
     /// Counts a duration.
     pub fn observe(&self, took: Duration) {
         let bucket = self.bounds.iter().position(|bound| took <= *bound);
-        bucket.map_or(&self.longer, |bucket| &self.counts[bucket]).fetch_add(1, Ordering::Relaxed);
-        self.micros.fetch_add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        bucket
+            .map_or(&self.longer, |bucket| &self.counts[bucket])
+            .fetch_add(1, Ordering::Relaxed);
+        self.micros.fetch_add(
+            u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
+            Ordering::Relaxed,
+        );
     }
 
     /// The present numbers.
     #[must_use]
     pub fn counts(&self) -> DurationCounts {
-        let counts = self.counts.iter().chain([&self.longer]).map(|count| count.load(Ordering::Relaxed));
-        let bounds = self.bounds.iter().map(Duration::as_secs_f64).chain([f64::INFINITY]);
+        let counts = self
+            .counts
+            .iter()
+            .chain([&self.longer])
+            .map(|count| count.load(Ordering::Relaxed));
+        let bounds = self
+            .bounds
+            .iter()
+            .map(Duration::as_secs_f64)
+            .chain([f64::INFINITY]);
         let buckets: Vec<_> = bounds.zip(counts).collect();
         let count = buckets.iter().map(|(_, count)| count).sum();
         let seconds = Duration::from_micros(self.micros.load(Ordering::Relaxed)).as_secs_f64();
-        DurationCounts { buckets, count, seconds }
+        DurationCounts {
+            buckets,
+            count,
+            seconds,
+        }
     }
 }
 
@@ -74,7 +96,10 @@ mod tests {
             durations.observe(Duration::from_millis(millis));
         }
         let picture = durations.counts();
-        assert_eq!(picture.buckets, [(0.001, 2), (0.002, 1), (0.004, 2), (f64::INFINITY, 1)]);
+        assert_eq!(
+            picture.buckets,
+            [(0.001, 2), (0.002, 1), (0.004, 2), (f64::INFINITY, 1)]
+        );
         assert_eq!((picture.count, picture.seconds), (6, 0.015));
     }
 }

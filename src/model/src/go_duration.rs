@@ -16,13 +16,18 @@ pub struct GoDurationError(String);
 /// `text` is no duration, or exceeds a [`Duration`].
 pub fn go_duration(text: &str) -> Result<Duration, GoDurationError> {
     let unsigned = text.strip_prefix('+').unwrap_or(text);
-    let sum = if unsigned == "0" { Some(Duration::ZERO) } else { sum_of_parts(unsigned) };
+    let sum = if unsigned == "0" {
+        Some(Duration::ZERO)
+    } else {
+        sum_of_parts(unsigned)
+    };
     sum.ok_or_else(|| GoDurationError(text.to_owned()))
 }
 
 fn sum_of_parts(text: &str) -> Option<Duration> {
     let is_of_number = |c: char| c.is_ascii_digit() || c == '.';
-    let (mut total, mut rest) = (None, text);
+    let mut total = None;
+    let mut rest = text;
     while !rest.is_empty() {
         let (number, tail) = rest.split_at(rest.find(|c| !is_of_number(c))?);
         let (unit, tail) = tail.split_at(tail.find(is_of_number).unwrap_or(tail.len()));
@@ -61,15 +66,29 @@ mod tests {
             ("0", 0),
             ("0s", 0),
         ] {
-            assert_eq!(go_duration(text).expect(text), Duration::from_millis(millis), "{text}");
+            assert_eq!(
+                go_duration(text).expect(text),
+                Duration::from_millis(millis),
+                "{text}"
+            );
         }
     }
 
     #[test]
     fn invalid_durations_are_refused() {
-        for text in
-            ["", "+", "1", "h", ".s", "1d", "-1s", "1.2.3s", "soon", "99999999999999999999s", "18446744073709551615s1s"]
-        {
+        for text in [
+            "",
+            "+",
+            "1",
+            "h",
+            ".s",
+            "1d",
+            "-1s",
+            "1.2.3s",
+            "soon",
+            "99999999999999999999s",
+            "18446744073709551615s1s",
+        ] {
             assert!(go_duration(text).is_err(), "{text}");
         }
     }

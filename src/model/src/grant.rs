@@ -1,5 +1,6 @@
-//! Rights of an access token in the form that log entries carry. They are ranges of keys, so that all members decide
-//! alike even if they trust different issuers or interpret a token's words differently.
+//! Rights of an access token in the form that log entries carry. They are ranges of keys, so that
+//! all members decide alike even if they trust different issuers or interpret a token's words
+//! differently.
 //!
 //! ```text
 //! grant = kind:u8 tenant? part*                      kind: 1 for all rights, plus 2 if the hash of a tenant's name follows
@@ -14,7 +15,8 @@ use sha2::{Digest, Sha256};
 
 use crate::{CodecError, KeyRange, RightSet, Rights, Wire};
 
-/// Maximum size of a grant in its binary form. Every entry that is proposed with the token contains it.
+/// Maximum size of a grant in its binary form. Every entry that is proposed with the token contains
+/// it.
 const GRANT_BYTES_MAX: usize = 8192;
 
 /// Maximum length of a part's prefix in bytes.
@@ -77,8 +79,15 @@ impl Grant {
         out.put_u8(0);
         let mut before: &[u8] = &[];
         for (rights, prefix) in &parts {
-            let shared = before.iter().zip(prefix).take(u8::MAX.into()).take_while(|(a, b)| a == b).count();
-            let rest = prefix.get(shared..).filter(|_| prefix.len() <= PREFIX_BYTES_MAX)?;
+            let shared = before
+                .iter()
+                .zip(prefix)
+                .take(u8::MAX.into())
+                .take_while(|(a, b)| a == b)
+                .count();
+            let rest = prefix
+                .get(shared..)
+                .filter(|_| prefix.len() <= PREFIX_BYTES_MAX)?;
             out.put_u8(rights.bits());
             out.put_u8(u8::try_from(shared).ok()?);
             out.put_u16_le(u16::try_from(rest.len()).ok()?);
@@ -89,34 +98,66 @@ impl Grant {
     }
 
     const fn of(rights: Rights, encoded: Bytes) -> Self {
-        Self { rights, encoded, digest: OnceLock::new(), end: None, tenant: None }
+        Self {
+            rights,
+            encoded,
+            digest: OnceLock::new(),
+            end: None,
+            tenant: None,
+        }
     }
 
     /// The same rights, until the token expires, in milliseconds since 1970, or is withdrawn.
     #[must_use]
     pub fn until(self, expires_at_ms: u64, is_withdrawn: Arc<AtomicBool>) -> Self {
-        Self { end: Some(TokenEnd { expires_at_ms, is_withdrawn }), ..self }
+        Self {
+            end: Some(TokenEnd {
+                expires_at_ms,
+                is_withdrawn,
+            }),
+            ..self
+        }
     }
 
-    /// The same rights, for a token of this issuer. `namespaces` names all namespaces in which the token has rights, and its prefixes in `-`.
+    /// The same rights, for a token of this issuer. `namespaces` names all namespaces in which the
+    /// token has rights, and its prefixes in `-`.
     #[must_use]
     pub fn of_tenant(self, issuer: &str, namespaces: &str) -> Self {
         let tenant = format!("\0{issuer}#{namespaces}");
         let parts = &self.encoded[1 + self.tenant_hash().len()..];
-        let encoded = [&[self.encoded[0] | HAS_TENANT], &Sha256::digest(&tenant)[..TENANT_BYTES], parts].concat();
-        Self { tenant: Some(tenant), encoded: encoded.into(), digest: OnceLock::new(), ..self }
+        let encoded = [
+            &[self.encoded[0] | HAS_TENANT],
+            &Sha256::digest(&tenant)[..TENANT_BYTES],
+            parts,
+        ]
+        .concat();
+        Self {
+            tenant: Some(tenant),
+            encoded: encoded.into(),
+            digest: OnceLock::new(),
+            ..self
+        }
     }
 
     /// The hash of the tenant's name; empty if the grant has no tenant.
     fn tenant_hash(&self) -> &[u8] {
-        if self.encoded[0] & HAS_TENANT == 0 { &[] } else { &self.encoded[1..=TENANT_BYTES] }
+        if self.encoded[0] & HAS_TENANT == 0 {
+            &[]
+        } else {
+            &self.encoded[1..=TENANT_BYTES]
+        }
     }
 
-    /// Expiry of the token in milliseconds since 1970; zero after it was withdrawn. `None` in log entries.
+    /// Expiry of the token in milliseconds since 1970; zero after it was withdrawn. `None` in log
+    /// entries.
     #[must_use]
     pub fn expires_at_ms(&self) -> Option<u64> {
         let end = self.end.as_ref()?;
-        Some(if end.is_withdrawn.load(Ordering::Relaxed) { 0 } else { end.expires_at_ms })
+        Some(if end.is_withdrawn.load(Ordering::Relaxed) {
+            0
+        } else {
+            end.expires_at_ms
+        })
     }
 
     /// The rights.
@@ -142,7 +183,8 @@ impl Grant {
         let mut from = encoded.clone();
         let kind = u8::get(&mut from)?;
         if kind & HAS_TENANT != 0 {
-            from.try_copy_to_slice(&mut [0; TENANT_BYTES]).map_err(|_| CodecError::new("cut short"))?;
+            from.try_copy_to_slice(&mut [0; TENANT_BYTES])
+                .map_err(|_| CodecError::new("cut short"))?;
         }
         match kind & !HAS_TENANT {
             0 => {}
@@ -151,11 +193,17 @@ impl Grant {
         }
         let mut parts: Vec<(RightSet, Bytes)> = Vec::new();
         while from.has_remaining() {
-            let rights = RightSet::of_bits(u8::get(&mut from)?).ok_or(CodecError::new("unknown right"))?;
+            let rights =
+                RightSet::of_bits(u8::get(&mut from)?).ok_or(CodecError::new("unknown right"))?;
             let shared = usize::from(u8::get(&mut from)?);
-            let length = usize::from(from.try_get_u16_le().map_err(|_| CodecError::new("cut short"))?);
+            let length = usize::from(
+                from.try_get_u16_le()
+                    .map_err(|_| CodecError::new("cut short"))?,
+            );
             let before = parts.last().map_or(&[][..], |(_, prefix)| prefix);
-            let before = before.get(..shared).ok_or(CodecError::new("a prefix shares more than there is"))?;
+            let before = before
+                .get(..shared)
+                .ok_or(CodecError::new("a prefix shares more than there is"))?;
             if length > from.remaining() || shared + length > PREFIX_BYTES_MAX {
                 return Err(CodecError::new("a prefix is too long"));
             }
@@ -167,7 +215,10 @@ impl Grant {
 }
 
 fn rights(parts: &[(RightSet, Bytes)]) -> Rights {
-    let ranges: Vec<_> = parts.iter().map(|(rights, prefix)| (*rights, KeyRange::prefix(prefix.clone()))).collect();
+    let ranges: Vec<_> = parts
+        .iter()
+        .map(|(rights, prefix)| (*rights, KeyRange::prefix(prefix.clone())))
+        .collect();
     Rights::new(false, &ranges)
 }
 
@@ -181,14 +232,25 @@ mod tests {
 
     #[test]
     fn a_grant_decodes_to_itself() {
-        let parts = vec![(BOTH, "/pay/locks/orders".into()), (READ, "/pay/".into()), (READ, "/shop/config/".into())];
+        let parts = vec![
+            (BOTH, "/pay/locks/orders".into()),
+            (READ, "/pay/".into()),
+            (READ, "/shop/config/".into()),
+        ];
         let grant = Grant::new(parts).expect("little");
         let arrived = Grant::decode(grant.encoded().clone()).expect("a grant");
         assert_eq!(arrived, grant);
         let may = |right, key: &str| arrived.rights().may_with_key(right, key.as_bytes()).is_ok();
         assert!(may(Right::Read, "/pay/x") && may(Right::TakePart, "/pay/locks/orders-7/1f"));
-        assert!(!may(Right::TakePart, "/pay/locks/order") && !may(Right::Write, "/pay/x") && !may(Right::Read, "/sho"));
-        assert!(grant.encoded().len() < 50, "what neighbours share is there once");
+        assert!(
+            !may(Right::TakePart, "/pay/locks/order")
+                && !may(Right::Write, "/pay/x")
+                && !may(Right::Read, "/sho")
+        );
+        assert!(
+            grant.encoded().len() < 50,
+            "what neighbours share is there once"
+        );
     }
 
     #[test]
@@ -201,17 +263,27 @@ mod tests {
     #[test]
     fn the_owner_of_a_lease_shows_the_tenant_to_every_member() {
         let tenant = |subject: &str, prefix: &'static str, namespace: &str| {
-            let grant = Grant::new(vec![(BOTH, prefix.into())]).expect("little").of_tenant("issuer", namespace);
+            let grant = Grant::new(vec![(BOTH, prefix.into())])
+                .expect("little")
+                .of_tenant("issuer", namespace);
             let arrived = Grant::decode(grant.encoded().clone()).expect("a grant");
             let identity = Identity::of_subject(subject.to_owned(), Arc::new(arrived));
             assert!(identity.owns(&identity.lease_owner()));
             Identity::tenant_in(&identity.lease_owner()).to_owned()
         };
-        assert_eq!(tenant("a", "/pay/", "pay"), tenant("b", "/pay/locks/", "pay"));
+        assert_eq!(
+            tenant("a", "/pay/", "pay"),
+            tenant("b", "/pay/locks/", "pay")
+        );
         assert_ne!(tenant("a", "/pay/", "pay"), tenant("a", "/shop/", "shop"));
         assert_eq!(Identity::tenant_in("alice"), "alice");
         let everything = Grant::everything().of_tenant("issuer", "");
-        assert_eq!(Grant::decode(everything.encoded().clone()).expect("a grant").digest(), everything.digest());
+        assert_eq!(
+            Grant::decode(everything.encoded().clone())
+                .expect("a grant")
+                .digest(),
+            everything.digest()
+        );
     }
 
     #[test]
@@ -234,7 +306,10 @@ mod tests {
             b"\0\x01\0\x02\0a",
             b"\0\x01\0",
         ] {
-            assert!(Grant::decode(Bytes::copy_from_slice(bytes)).is_err(), "{bytes:?}");
+            assert!(
+                Grant::decode(Bytes::copy_from_slice(bytes)).is_err(),
+                "{bytes:?}"
+            );
         }
     }
 }

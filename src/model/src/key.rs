@@ -13,7 +13,8 @@ pub enum KeyRange {
     Single(Bytes),
     /// This key and every key after it.
     From(Bytes),
-    /// Every key from `start`, which is included, to `end`, which is not; empty when `end <= start`.
+    /// Every key from `start`, which is included, to `end`, which is not; empty when
+    /// `end <= start`.
     Span {
         /// First key.
         start: Bytes,
@@ -23,8 +24,8 @@ pub enum KeyRange {
 }
 
 impl KeyRange {
-    /// Converts etcd's pair of fields. Without `range_end`, it means one key; with a single zero byte, all keys from
-    /// `key` on.
+    /// Converts etcd's pair of fields. Without `range_end`, it means one key; with a single zero
+    /// byte, all keys from `key` on.
     #[must_use]
     pub fn from_wire(key: Bytes, range_end: Bytes) -> Self {
         if range_end.is_empty() {
@@ -32,7 +33,10 @@ impl KeyRange {
         } else if range_end.as_ref() == [0] {
             Self::From(key)
         } else {
-            Self::Span { start: key, end: range_end }
+            Self::Span {
+                start: key,
+                end: range_end,
+            }
         }
     }
 
@@ -40,11 +44,18 @@ impl KeyRange {
     #[must_use]
     pub fn prefix(prefix: Bytes) -> Self {
         let Some(last) = prefix.iter().rposition(|byte| *byte != 0xff) else {
-            return Self::From(if prefix.is_empty() { Bytes::from_static(&[0]) } else { prefix });
+            return Self::From(if prefix.is_empty() {
+                Bytes::from_static(&[0])
+            } else {
+                prefix
+            });
         };
         let mut end = prefix[..=last].to_vec();
         end[last] += 1;
-        Self::Span { start: prefix, end: end.into() }
+        Self::Span {
+            start: prefix,
+            end: end.into(),
+        }
     }
 
     /// The first key that the range may hold: etcd's `key`.
@@ -75,13 +86,17 @@ impl KeyRange {
         }
     }
 
-    /// The part of the range from `key` on. `key` has to be in the range, or to replace an empty start.
+    /// The part of the range from `key` on. `key` has to be in the range, or to replace an empty
+    /// start.
     #[must_use]
     pub fn rest_from(&self, key: Bytes) -> Self {
         match self {
             Self::Single(_) => Self::Single(key),
             Self::From(_) => Self::From(key),
-            Self::Span { start: _, end } => Self::Span { start: key, end: end.clone() },
+            Self::Span { start: _, end } => Self::Span {
+                start: key,
+                end: end.clone(),
+            },
         }
     }
 
@@ -126,10 +141,21 @@ mod tests {
     #[test]
     fn wire_pairs_have_etcds_meaning() {
         let key = Bytes::from_static(b"b");
-        assert_eq!(KeyRange::from_wire(key.clone(), Bytes::new()), KeyRange::Single(key.clone()));
-        assert_eq!(KeyRange::from_wire(key.clone(), Bytes::from_static(&[0])), KeyRange::From(key.clone()));
+        assert_eq!(
+            KeyRange::from_wire(key.clone(), Bytes::new()),
+            KeyRange::Single(key.clone())
+        );
+        assert_eq!(
+            KeyRange::from_wire(key.clone(), Bytes::from_static(&[0])),
+            KeyRange::From(key.clone())
+        );
         let span = KeyRange::from_wire(key, Bytes::from_static(b"d"));
-        assert!(span.contains(b"b") && span.contains(b"cz") && !span.contains(b"d") && !span.contains(b"a"));
+        assert!(
+            span.contains(b"b")
+                && span.contains(b"cz")
+                && !span.contains(b"d")
+                && !span.contains(b"a")
+        );
     }
 
     #[test]
@@ -152,7 +178,10 @@ mod tests {
     fn prefix_carries_over_trailing_ff() {
         let range = KeyRange::prefix(Bytes::from_static(b"a\xff"));
         assert!(range.contains(b"a\xff\xff") && !range.contains(b"b"));
-        assert_eq!(KeyRange::prefix(Bytes::from_static(b"\xff")), KeyRange::From(Bytes::from_static(b"\xff")));
+        assert_eq!(
+            KeyRange::prefix(Bytes::from_static(b"\xff")),
+            KeyRange::From(Bytes::from_static(b"\xff"))
+        );
         assert!(KeyRange::prefix(Bytes::new()).contains(b"\0"));
     }
 

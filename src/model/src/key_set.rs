@@ -25,7 +25,11 @@ impl KeySet {
     /// The union of `ranges`.
     #[must_use]
     pub fn of<'a>(ranges: impl IntoIterator<Item = &'a KeyRange>) -> Self {
-        let mut spans: Vec<Span> = ranges.into_iter().filter(|range| !range.is_empty()).map(span).collect();
+        let mut spans: Vec<Span> = ranges
+            .into_iter()
+            .filter(|range| !range.is_empty())
+            .map(span)
+            .collect();
         spans.sort_by(|(a, _), (b, _)| a.cmp(b));
         let mut merged: Vec<Span> = Vec::with_capacity(spans.len());
         for (start, end) in spans {
@@ -44,7 +48,9 @@ impl KeySet {
     /// Whether the set contains all of `range`. An empty range counts as its first key.
     #[must_use]
     pub fn covers(&self, range: &KeyRange) -> bool {
-        let Some((_, last)) = self.span_at(range.start()) else { return false };
+        let Some((_, last)) = self.span_at(range.start()) else {
+            return false;
+        };
         match range {
             // The span extends beyond the key, so it contains it.
             KeyRange::Single(_) => true,
@@ -63,7 +69,9 @@ impl KeySet {
     #[must_use]
     pub fn covers_any(&self, keys: &BTreeSet<Bytes>) -> bool {
         self.spans.iter().any(|(start, end)| {
-            keys.range::<Bytes, _>(start..).next().is_some_and(|key| end.as_ref().is_none_or(|end| key < end))
+            keys.range::<Bytes, _>(start..)
+                .next()
+                .is_some_and(|key| end.as_ref().is_none_or(|end| key < end))
         })
     }
 
@@ -71,8 +79,12 @@ impl KeySet {
     #[must_use]
     pub fn meets(&self, range: &KeyRange) -> bool {
         let (start, end) = span(range);
-        let before = self.spans.partition_point(|(_, last)| last.as_ref().is_some_and(|last| *last <= start));
-        self.spans.get(before).is_some_and(|(first, _)| end.is_none_or(|end| *first < end))
+        let before = self
+            .spans
+            .partition_point(|(_, last)| last.as_ref().is_some_and(|last| *last <= start));
+        self.spans
+            .get(before)
+            .is_some_and(|(first, _)| end.is_none_or(|end| *first < end))
     }
 
     /// Its keys as disjoint ranges.
@@ -84,9 +96,14 @@ impl KeySet {
     }
 
     pub(crate) fn span_at(&self, key: &[u8]) -> Option<&Span> {
-        let after = self.spans.partition_point(|(start, _)| start.as_ref() <= key);
+        let after = self
+            .spans
+            .partition_point(|(start, _)| start.as_ref() <= key);
         let span = self.spans.get(after.checked_sub(1)?)?;
-        span.1.as_ref().is_none_or(|end| key < end.as_ref()).then_some(span)
+        span.1
+            .as_ref()
+            .is_none_or(|end| key < end.as_ref())
+            .then_some(span)
     }
 }
 
@@ -119,7 +136,10 @@ mod tests {
     use super::*;
 
     fn range((key, end): (&'static str, &'static str)) -> KeyRange {
-        KeyRange::from_wire(Bytes::from_static(key.as_bytes()), Bytes::from_static(end.as_bytes()))
+        KeyRange::from_wire(
+            Bytes::from_static(key.as_bytes()),
+            Bytes::from_static(end.as_bytes()),
+        )
     }
 
     fn set(ranges: &[(&'static str, &'static str)]) -> KeySet {
@@ -132,7 +152,11 @@ mod tests {
         let set = set(&[("c", "e"), ("a", "b"), ("b", "c"), ("k", ""), ("k\0", "l")]);
         assert_eq!(set.spans.len(), 2);
         assert!(set.covers(&range(("a", "e"))) && set.covers(&range(("k", "l"))));
-        assert!(!set.covers(&range(("a", "f"))) && !set.covers(&range(("e", ""))) && !set.covers(&range(("a", "l"))));
+        assert!(
+            !set.covers(&range(("a", "f")))
+                && !set.covers(&range(("e", "")))
+                && !set.covers(&range(("a", "l")))
+        );
     }
 
     #[test]
@@ -157,14 +181,17 @@ mod tests {
     /// Short keys of two letters, and ranges between them.
     fn ranges() -> impl Strategy<Value = Vec<KeyRange>> {
         let key = || vec(0u8..3, 0..3).prop_map(Bytes::from);
-        vec((key(), key()).prop_map(|(key, end)| KeyRange::from_wire(key, end)), 0..6)
+        vec(
+            (key(), key()).prop_map(|(key, end)| KeyRange::from_wire(key, end)),
+            0..6,
+        )
     }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(48))]
 
-        /// The set equals the union, key by key. Keys of four bytes represent all that lies between keys of at most
-        /// three.
+        /// The set equals the union, key by key. Keys of four bytes represent all that lies between
+        /// keys of at most three.
         #[test]
         fn it_is_the_union(ranges in ranges(), asked in ranges()) {
             let set = KeySet::of(&ranges);

@@ -11,7 +11,8 @@ pub struct KeyValue {
     pub key: Bytes,
     /// The value; may be empty.
     pub value: Bytes,
-    /// Revision of the put that created the current generation. Of a lock's key it is the fencing token.
+    /// Revision of the put that created the current generation. Of a lock's key it is the fencing
+    /// token.
     pub create_revision: Revision,
     /// Revision of the last put.
     pub mod_revision: Revision,
@@ -37,8 +38,8 @@ pub struct Event {
     pub kind: EventKind,
     /// The new version. Of a delete only `key` and `mod_revision` are set.
     pub kv: KeyValue,
-    /// The previous version. A live batch always has it; history never does (look it up at `mod_revision - 1`). None
-    /// for a put that created the key.
+    /// The previous version. A live batch always has it; history never does (look it up at
+    /// `mod_revision - 1`). None for a put that created the key.
     pub previous: Option<KeyValue>,
 }
 

@@ -1,8 +1,9 @@
 //! Vocabulary of the whole project: plain values, without I/O, clock or async code.
 //!
-//! It has the numbers that must not be confused ([`Revision`], [`LogIndex`], [`LeaseId`] …), keys and ranges, requests
-//! and responses, the command of a log entry ([`Proposal`]) with its binary format, and the changes made by applying a
-//! group of entries ([`AppliedBatch`]). Names from etcd have the semantics of etcd 3.6.
+//! It has the numbers that must not be confused ([`Revision`], [`LogIndex`], [`LeaseId`] …), keys
+//! and ranges, requests and responses, the command of a log entry ([`Proposal`]) with its binary
+//! format, and the changes made by applying a group of entries ([`AppliedBatch`]). Names from etcd
+//! have the semantics of etcd 3.6.
 
 mod alarm;
 mod applied;
@@ -42,11 +43,14 @@ pub use key::KeyRange;
 pub use key_set::KeySet;
 pub use kv::{Event, EventKind, KeyValue};
 pub use level::UnsupportedLevel;
-pub use namespace_quota::{LimitedResource, NAMESPACE_BYTES_MAX, Quota, SetQuota, Usage, namespace_of};
+pub use namespace_quota::{
+    LimitedResource, NAMESPACE_BYTES_MAX, Quota, SetQuota, Usage, namespace_of,
+};
 pub use numbers::{ClusterId, LeaseId, Level, LogId, LogIndex, MemberId, Revision, Term};
 pub use rejection::Rejection;
 pub use request::{
-    Compare, CompareResult, DeleteRequest, Op, Operand, PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest,
+    Compare, CompareResult, DeleteRequest, Op, Operand, PutRequest, RangeRequest, SortOrder,
+    SortTarget, TxnRequest,
 };
 pub use request_checks::{KEY_BYTES_MAX, Limits, stored_key_bytes};
 pub use response::{DeleteResponse, OpResponse, PutResponse, RangeResponse, TxnResponse};

@@ -72,7 +72,10 @@ const SESSIONS: &[u8] = b"_sessions/";
 #[must_use]
 pub fn namespace_of(key: &[u8]) -> Option<(&[u8], &[u8])> {
     let rest = key.strip_prefix(b"/")?;
-    let end = rest.iter().take(NAMESPACE_BYTES_MAX + 1).position(|byte| *byte == b'/')?;
+    let end = rest
+        .iter()
+        .take(NAMESPACE_BYTES_MAX + 1)
+        .position(|byte| *byte == b'/')?;
     Some((&rest[..end], &rest[end + 1..]))
 }
 
@@ -99,27 +102,47 @@ impl Usage {
     #[must_use]
     pub fn of(kv: &KeyValue, rest: &[u8]) -> Self {
         let bytes = (kv.key.len() + kv.value.len()) as u64;
-        Self { keys: 1, bytes, sessions: u64::from(rest.starts_with(SESSIONS)) }
+        Self {
+            keys: 1,
+            bytes,
+            sessions: u64::from(rest.starts_with(SESSIONS)),
+        }
     }
 
     /// The sum of both.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
-        let Self { keys, bytes, sessions } = other;
-        Self { keys: self.keys + keys, bytes: self.bytes + bytes, sessions: self.sessions + sessions }
+        let Self {
+            keys,
+            bytes,
+            sessions,
+        } = other;
+        Self {
+            keys: self.keys + keys,
+            bytes: self.bytes + bytes,
+            sessions: self.sessions + sessions,
+        }
     }
 
     /// The difference. `part` has to be a part of `self`.
     #[must_use]
     pub const fn without(self, part: Self) -> Self {
-        let Self { keys, bytes, sessions } = part;
-        Self { keys: self.keys - keys, bytes: self.bytes - bytes, sessions: self.sessions - sessions }
+        let Self {
+            keys,
+            bytes,
+            sessions,
+        } = part;
+        Self {
+            keys: self.keys - keys,
+            bytes: self.bytes - bytes,
+            sessions: self.sessions - sessions,
+        }
     }
 }
 
 impl Quota {
-    /// Refuses a change from `before` to `after` that increases a usage beyond its limit. A change that increases
-    /// nothing is never refused, even above the limit.
+    /// Refuses a change from `before` to `after` that increases a usage beyond its limit. A change
+    /// that increases nothing is never refused, even above the limit.
     ///
     /// # Errors
     ///
@@ -127,8 +150,18 @@ impl Quota {
     pub fn check(&self, before: Usage, after: Usage) -> Result<(), Rejection> {
         for (resource, limit, before, after) in [
             (LimitedResource::Keys, self.keys, before.keys, after.keys),
-            (LimitedResource::Bytes, self.bytes, before.bytes, after.bytes),
-            (LimitedResource::Sessions, self.sessions, before.sessions, after.sessions),
+            (
+                LimitedResource::Bytes,
+                self.bytes,
+                before.bytes,
+                after.bytes,
+            ),
+            (
+                LimitedResource::Sessions,
+                self.sessions,
+                before.sessions,
+                after.sessions,
+            ),
         ] {
             if let Some(limit) = limit.filter(|limit| after > before && after > *limit) {
                 return Err(Rejection::QuotaExceeded { resource, limit });
@@ -141,15 +174,33 @@ impl Quota {
 /// A byte of flags shows which limits are present.
 impl Wire for Quota {
     fn put(&self, out: &mut BytesMut) {
-        let Self { keys, bytes, sessions, streams, waiters, writes_per_second, writes_per_second_per_subject } = *self;
-        let limits = [keys, bytes, sessions, streams, waiters, writes_per_second, writes_per_second_per_subject];
+        let Self {
+            keys,
+            bytes,
+            sessions,
+            streams,
+            waiters,
+            writes_per_second,
+            writes_per_second_per_subject,
+        } = *self;
+        let limits = [
+            keys,
+            bytes,
+            sessions,
+            streams,
+            waiters,
+            writes_per_second,
+            writes_per_second_per_subject,
+        ];
         limits.map(|limit| limit.is_some()).put(out);
         limits.iter().flatten().for_each(|limit| limit.put(out));
     }
 
     fn get(from: &mut Bytes) -> Result<Self, CodecError> {
         let present: [bool; 7] = Wire::get(from)?;
-        let mut limits = present.into_iter().map(|is_there| is_there.then(|| u64::get(from)).transpose());
+        let mut limits = present
+            .into_iter()
+            .map(|is_there| is_there.then(|| u64::get(from)).transpose());
         let mut limit = || limits.next().expect("a flag for each limit");
         Ok(Self {
             keys: limit()?,
@@ -167,12 +218,18 @@ impl Wire for Quota {
 impl Wire for SetQuota {
     fn put(&self, out: &mut BytesMut) {
         self.namespace.put(out);
-        put_bytes(&self.quota.map(|quota| quota.encode()).unwrap_or_default(), out);
+        put_bytes(
+            &self.quota.map(|quota| quota.encode()).unwrap_or_default(),
+            out,
+        );
     }
 
     fn get(from: &mut Bytes) -> Result<Self, CodecError> {
-        let (namespace, quota) = (Bytes::get(from)?, Bytes::get(from)?);
-        let quota = (!quota.is_empty()).then(|| Quota::decode(quota)).transpose()?;
+        let namespace = Bytes::get(from)?;
+        let quota = Bytes::get(from)?;
+        let quota = (!quota.is_empty())
+            .then(|| Quota::decode(quota))
+            .transpose()?;
         Ok(Self { namespace, quota })
     }
 }
@@ -201,18 +258,46 @@ mod tests {
 
     #[test]
     fn only_growth_beyond_the_quota_is_refused() {
-        let quota = Quota { keys: Some(2), ..Quota::default() };
-        let keys = |keys| Usage { keys, bytes: keys * 1000, sessions: keys };
+        let quota = Quota {
+            keys: Some(2),
+            ..Quota::default()
+        };
+        let keys = |keys| Usage {
+            keys,
+            bytes: keys * 1000,
+            sessions: keys,
+        };
         assert_eq!(quota.check(keys(1), keys(2)), Ok(()));
-        let refusal = Rejection::QuotaExceeded { resource: LimitedResource::Keys, limit: 2 };
+        let refusal = Rejection::QuotaExceeded {
+            resource: LimitedResource::Keys,
+            limit: 2,
+        };
         assert_eq!(quota.check(keys(2), keys(3)), Err(refusal));
-        assert_eq!(quota.check(keys(9), keys(8)), Ok(()), "a lowered quota permits deletions above the limit");
-        assert_eq!(quota.check(keys(9), Usage { bytes: 1_000_000, ..keys(9) }), Ok(()), "bytes are not bounded");
+        assert_eq!(
+            quota.check(keys(9), keys(8)),
+            Ok(()),
+            "a lowered quota permits deletions above the limit"
+        );
+        assert_eq!(
+            quota.check(
+                keys(9),
+                Usage {
+                    bytes: 1_000_000,
+                    ..keys(9)
+                }
+            ),
+            Ok(()),
+            "bytes are not bounded"
+        );
     }
 
     #[test]
     fn a_quota_has_one_form() {
-        let some = Quota { bytes: Some(0), writes_per_second_per_subject: Some(u64::MAX), ..Quota::default() };
+        let some = Quota {
+            bytes: Some(0),
+            writes_per_second_per_subject: Some(u64::MAX),
+            ..Quota::default()
+        };
         for quota in [Quota::default(), some] {
             let encoded = quota.encode();
             assert_eq!(Quota::decode(encoded.clone()), Ok(quota));

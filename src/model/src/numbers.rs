@@ -45,12 +45,14 @@ macro_rules! number {
 }
 
 number! {
-    /// The store's main counter. A new store is at 1; every applied request that changes a key raises it by one.
+    /// The store's main counter. A new store is at 1; every applied request that changes a key
+    /// raises it by one.
     Revision, i64
 }
 
 number! {
-    /// Id of a lease, and so of a session: any non-zero value. In a request, 0 means "no lease" or "choose one".
+    /// Id of a lease, and so of a session: any non-zero value. In a request, 0 means "no lease" or
+    /// "choose one".
     LeaseId, i64
 }
 
@@ -65,8 +67,8 @@ number! {
 }
 
 number! {
-    /// Level of a cluster: the version of its log, its state and its messages. Levels count from 1. A new cluster is at
-    /// 0 until all its members have announced the levels that they support.
+    /// Level of a cluster: the version of its log, its state and its messages. Levels count from 1.
+    /// A new cluster is at 0 until all its members have announced the levels that they support.
     Level, u32
 }
 
@@ -100,7 +102,11 @@ impl Revision {
     /// The revision before this one; zero stays zero.
     #[must_use]
     pub const fn previous(self) -> Self {
-        if self.0 <= 0 { Self(0) } else { Self(self.0 - 1) }
+        if self.0 <= 0 {
+            Self(0)
+        } else {
+            Self(self.0 - 1)
+        }
     }
 }
 
@@ -123,7 +129,8 @@ impl LeaseId {
         Self((Self::OF_THE_CLUSTER << 32) | number as i64)
     }
 
-    /// Whether the cluster granted it to itself. Clients may neither grant, renew, shorten nor revoke such a lease.
+    /// Whether the cluster granted it to itself. Clients may neither grant, renew, shorten nor
+    /// revoke such a lease.
     #[must_use]
     pub const fn is_of_the_cluster(self) -> bool {
         self.0 >> 32 == Self::OF_THE_CLUSTER

@@ -1,5 +1,5 @@
-//! Bytes that a command may add to the store, as the quota counts them (etcd's figures). A command of no cost is
-//! admitted even when the quota is exhausted, because it may free space.
+//! Bytes that a command may add to the store, as the quota counts them (etcd's figures). A command
+//! of no cost is admitted even when the quota is exhausted, because it may free space.
 
 use crate::{Command, Op, PutRequest, TxnRequest};
 
@@ -32,7 +32,8 @@ impl TxnRequest {
 }
 
 impl Command {
-    /// Bytes that the command may add. A recipe costs nothing here: its writes are known only when it is executed.
+    /// Bytes that the command may add. A recipe costs nothing here: its writes are known only when
+    /// it is executed.
     #[must_use]
     pub fn cost(&self) -> u64 {
         match self {
@@ -74,17 +75,30 @@ mod tests {
     }
 
     fn txn(success: Vec<Op>, failure: Vec<Op>) -> TxnRequest {
-        TxnRequest { compares: Vec::new(), success, failure }
+        TxnRequest {
+            compares: Vec::new(),
+            success,
+            failure,
+        }
     }
 
     #[test]
     fn a_transaction_costs_as_much_as_its_more_expensive_branch() {
         assert_eq!(Command::Put(put("12345")).cost(), 264);
-        let delete = DeleteRequest { range: KeyRange::From(Bytes::from_static(b"k")), prev_kv: false };
+        let delete = DeleteRequest {
+            range: KeyRange::From(Bytes::from_static(b"k")),
+            prev_kv: false,
+        };
         let delete = || Op::Delete(delete.clone());
         assert_eq!(Command::Txn(txn(vec![delete()], Vec::new())).cost(), 0);
-        assert_eq!(Command::Txn(txn(vec![delete()], vec![Op::Put(put(""))])).cost(), 259);
+        assert_eq!(
+            Command::Txn(txn(vec![delete()], vec![Op::Put(put(""))])).cost(),
+            259
+        );
         let inner = txn(vec![Op::Put(put("1")), Op::Put(put("2"))], Vec::new());
-        assert_eq!(Command::Txn(txn(vec![Op::Txn(inner), Op::Put(put(""))], vec![delete()])).cost(), 260 + 260 + 259);
+        assert_eq!(
+            Command::Txn(txn(vec![Op::Txn(inner), Op::Put(put(""))], vec![delete()])).cost(),
+            260 + 260 + 259
+        );
     }
 }

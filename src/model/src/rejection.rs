@@ -1,4 +1,5 @@
-//! Deterministic refusals. They are the same on every member, replicated like a success, and never logged as failures.
+//! Deterministic refusals. They are the same on every member, replicated like a success, and never
+//! logged as failures.
 //!
 //! The texts are part of the API: etcd clients match on them to the letter (semantics of etcd 3.6).
 
@@ -12,7 +13,8 @@ pub enum Rejection {
     /// The key is empty. To ask for all keys, use a zero byte as key and as range end.
     #[error("etcdserver: key is not provided")]
     EmptyKey,
-    /// `ignore_value` or `ignore_lease` with a key that does not exist; or an operation without content.
+    /// `ignore_value` or `ignore_lease` with a key that does not exist; or an operation without
+    /// content.
     #[error("etcdserver: key not found")]
     KeyNotFound,
     /// A value together with `ignore_value`.
@@ -30,7 +32,8 @@ pub enum Rejection {
     /// A sort order or target that does not exist.
     #[error("etcdserver: invalid sort option")]
     InvalidSortOption,
-    /// The request exceeds the size of a log entry, or a key exceeds the store's limit. Split the request.
+    /// The request exceeds the size of a log entry, or a key exceeds the store's limit. Split the
+    /// request.
     #[error("etcdserver: request is too large")]
     RequestTooLarge,
     /// The requested revision was compacted. Read at the latest revision and continue from there.
@@ -53,8 +56,8 @@ pub enum Rejection {
         /// Its limit.
         limit: u64,
     },
-    /// A claim that the write depends on does not hold. Nothing was written. The client has lost the claim, so it must
-    /// not repeat the write.
+    /// A claim that the write depends on does not hold. Nothing was written. The client has lost
+    /// the claim, so it must not repeat the write.
     #[error("a claim that the write depends on does not hold")]
     ClaimNotHeld {
         /// Index of the claim in the request, counted from 0.
@@ -71,17 +74,20 @@ pub enum Rejection {
     /// The TTL is above 9,000,000,000 seconds.
     #[error("etcdserver: too large lease TTL")]
     LeaseTtlTooLarge,
-    /// The user has the maximum number of leases and sessions. Revoke some, or wait until they expire.
+    /// The user has the maximum number of leases and sessions. Revoke some, or wait until they
+    /// expire.
     #[error("lease limit of the user reached")]
     TooManyLeases,
-    /// The command ends a large lease, or has to examine long queues for the end of a lease. The member proposes it again
-    /// [with a turn](crate::Proposal::has_turn), so clients do not see this refusal.
+    /// The command ends a large lease, or has to examine long queues for the end of a lease. The
+    /// member proposes it again [with a turn](crate::Proposal::has_turn), so clients do not see
+    /// this refusal.
     #[error("etcdserver: too many requests")]
     NeedsTurn,
     /// Authentication cannot be enabled without the user `root`. Add it first.
     #[error("etcdserver: root user does not exist")]
     RootUserNotExist,
-    /// Authentication cannot be enabled while the user `root` lacks the role `root`. Grant it first.
+    /// Authentication cannot be enabled while the user `root` lacks the role `root`. Grant it
+    /// first.
     #[error("etcdserver: root user does not have root role")]
     RootRoleNotGranted,
     /// A user of that name exists.

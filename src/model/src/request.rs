@@ -7,7 +7,8 @@ use crate::{KeyRange, LeaseId, Revision};
 /// Order of a range's answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortOrder {
-    /// By key; with a target other than the key, ascending *after* the limit was applied (etcd's quirk).
+    /// By key; with a target other than the key, ascending *after* the limit was applied (etcd's
+    /// quirk).
     #[default]
     None,
     /// Smallest first; the whole range is sorted, then cut.
@@ -152,7 +153,8 @@ pub enum Operand {
     Unknown,
 }
 
-/// One condition of a transaction. Every key of the range must satisfy it; an empty range counts as an absent key.
+/// One condition of a transaction. Every key of the range must satisfy it; an empty range counts as
+/// an absent key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Compare {
     /// The keys.
@@ -191,22 +193,32 @@ pub struct TxnRequest {
 }
 
 impl TxnRequest {
-    /// The key ranges of its conditions and operations. For a nested transaction, this is the range of all keys.
+    /// The key ranges of its conditions and operations. For a nested transaction, this is the range
+    /// of all keys.
     pub fn ranges(&self) -> impl Iterator<Item = &KeyRange> {
         let of_operation = |op| match op {
-            &Op::Range(RangeRequest { ref range, .. }) | &Op::Delete(DeleteRequest { ref range, .. }) => Some(range),
+            &Op::Range(RangeRequest { ref range, .. })
+            | &Op::Delete(DeleteRequest { ref range, .. }) => Some(range),
             Op::Put(_) => None,
             Op::Txn(_) => Some(&ALL_KEYS),
         };
         let compared = self.compares.iter().map(|compare| &compare.range);
-        compared.chain(self.success.iter().chain(&self.failure).filter_map(of_operation))
+        compared.chain(
+            self.success
+                .iter()
+                .chain(&self.failure)
+                .filter_map(of_operation),
+        )
     }
 
-    /// Whether a read view can answer it: it has only ranges, in both branches. Nested transactions exclude that, even
-    /// read-only ones (etcd's rule).
+    /// Whether a read view can answer it: it has only ranges, in both branches. Nested transactions
+    /// exclude that, even read-only ones (etcd's rule).
     #[must_use]
     pub fn is_read_only(&self) -> bool {
-        self.success.iter().chain(&self.failure).all(|op| matches!(op, Op::Range(_)))
+        self.success
+            .iter()
+            .chain(&self.failure)
+            .all(|op| matches!(op, Op::Range(_)))
     }
 
     /// Whether it has a range of a given revision, also in a nested transaction.
@@ -219,10 +231,13 @@ impl TxnRequest {
         })
     }
 
-    /// Whether the local state can answer it: all ranges are serializable. A transaction without operations counts as
-    /// such (etcd's quirk).
+    /// Whether the local state can answer it: all ranges are serializable. A transaction without
+    /// operations counts as such (etcd's quirk).
     #[must_use]
     pub fn is_serializable(&self) -> bool {
-        self.success.iter().chain(&self.failure).all(|op| matches!(op, Op::Range(range) if range.serializable))
+        self.success
+            .iter()
+            .chain(&self.failure)
+            .all(|op| matches!(op, Op::Range(range) if range.serializable))
     }
 }

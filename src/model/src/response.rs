@@ -1,4 +1,5 @@
-//! Responses to requests. Each has the revision of its header, which is known only when the request is executed.
+//! Responses to requests. Each has the revision of its header, which is known only when the request
+//! is executed.
 
 use crate::{KeyValue, Revision};
 

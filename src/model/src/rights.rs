@@ -7,8 +7,9 @@ use bytes::Bytes;
 
 use crate::{KeyRange, KeySet, Op, Rejection, TxnRequest};
 
-/// A right to keys. Roles of the auth store grant the first two. The others apply to recipes, and come with access tokens
-/// or with the right to write the report of a configuration's client. The numbers are part of the log's format.
+/// A right to keys. Roles of the auth store grant the first two. The others apply to recipes, and
+/// come with access tokens or with the right to write the report of a configuration's client. The
+/// numbers are part of the log's format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Right {
     /// Read keys.
@@ -26,7 +27,14 @@ pub enum Right {
 }
 
 impl Right {
-    const ALL: [Self; 6] = [Self::Read, Self::Write, Self::TakePart, Self::Acknowledge, Self::Edit, Self::Publish];
+    const ALL: [Self; 6] = [
+        Self::Read,
+        Self::Write,
+        Self::TakePart,
+        Self::Acknowledge,
+        Self::Edit,
+        Self::Publish,
+    ];
 }
 
 /// A set of rights.
@@ -37,7 +45,8 @@ impl RightSet {
     /// The set of `rights`.
     #[must_use]
     pub const fn of(rights: &[Right]) -> Self {
-        let (mut bits, mut at) = (0, 0);
+        let mut bits = 0;
+        let mut at = 0;
         while at < rights.len() {
             bits |= 1 << rights[at] as u8;
             at += 1;
@@ -69,7 +78,11 @@ impl RightSet {
 
     /// The rights that `bits` stand for; none if a bit has no meaning.
     pub(crate) const fn of_bits(bits: u8) -> Option<Self> {
-        if bits >> Right::ALL.len() == 0 { Some(Self(bits)) } else { None }
+        if bits >> Right::ALL.len() == 0 {
+            Some(Self(bits))
+        } else {
+            None
+        }
     }
 }
 
@@ -89,13 +102,19 @@ impl Rights {
             let ranges = granted.iter().filter(|(rights, _)| rights.has(right));
             KeySet::of(ranges.map(|(_, range)| range))
         };
-        Self { is_root, keys: Right::ALL.map(keys_of) }
+        Self {
+            is_root,
+            keys: Right::ALL.map(keys_of),
+        }
     }
 
     /// All rights to all keys.
     #[must_use]
     pub fn all() -> &'static Self {
-        static ALL: Rights = Rights { is_root: true, keys: [const { KeySet::empty() }; Right::ALL.len()] };
+        static ALL: Rights = Rights {
+            is_root: true,
+            keys: [const { KeySet::empty() }; Right::ALL.len()],
+        };
         &ALL
     }
 
@@ -111,10 +130,19 @@ impl Rights {
         self.keys[right as usize] != KeySet::empty()
     }
 
-    /// Adds up a `measure` of the granted ranges for each right that changes keys, and returns the largest sum.
+    /// Adds up a `measure` of the granted ranges for each right that changes keys, and returns the
+    /// largest sum.
     pub fn measure_changeable(&self, measure: impl Fn(&KeyRange) -> i64) -> i64 {
         let changing = Right::ALL.into_iter().filter(|right| *right != Right::Read);
-        changing.map(|right| self.keys[right as usize].ranges().map(|range| measure(&range)).sum()).max().unwrap_or(0)
+        changing
+            .map(|right| {
+                self.keys[right as usize]
+                    .ranges()
+                    .map(|range| measure(&range))
+                    .sum()
+            })
+            .max()
+            .unwrap_or(0)
     }
 
     /// Checks a right to every key of a range.
@@ -135,7 +163,8 @@ impl Rights {
         granted(self.is_root || self.keys[right as usize].covers_key(key))
     }
 
-    /// Checks a right to at least one of `keys`. The duration depends on the number of granted ranges, and hardly on the number of keys.
+    /// Checks a right to at least one of `keys`. The duration depends on the number of granted
+    /// ranges, and hardly on the number of keys.
     ///
     /// # Errors
     ///
@@ -144,8 +173,8 @@ impl Rights {
         granted(self.is_root || self.keys[right as usize].covers_any(keys))
     }
 
-    /// Those of `keys` to which the client has none of these rights, in ascending order. It skips each granted range in one step,
-    /// and calls `examine` with the key of each step.
+    /// Those of `keys` to which the client has none of these rights, in ascending order. It skips
+    /// each granted range in one step, and calls `examine` with the key of each step.
     pub fn beyond<'k>(
         &'k self,
         rights: &'k [Right],
@@ -157,7 +186,10 @@ impl Rights {
             loop {
                 let key = keys.range::<Bytes, _>((from?, Bound::Unbounded)).next()?;
                 examine(key);
-                match rights.iter().find_map(|right| self.keys[*right as usize].span_at(key)) {
+                match rights
+                    .iter()
+                    .find_map(|right| self.keys[*right as usize].span_at(key))
+                {
                     Some((_, end)) => from = end.as_ref().map(Bound::Included),
                     None => {
                         from = Some(Bound::Excluded(key));
@@ -168,7 +200,8 @@ impl Rights {
         })
     }
 
-    /// Checks that a client has a right to at least one key of a range. The right to write a key includes all others but the right to read it.
+    /// Checks that a client has a right to at least one key of a range. The right to write a key
+    /// includes all others but the right to read it.
     ///
     /// # Errors
     ///
@@ -178,16 +211,19 @@ impl Rights {
         granted(self.is_root || meets(right) || (right != Right::Read && meets(Right::Write)))
     }
 
-    /// Checks that recipes may write a key for the client's own sessions. The right to write the key includes this.
+    /// Checks that recipes may write a key for the client's own sessions. The right to write the
+    /// key includes this.
     ///
     /// # Errors
     ///
     /// [`Rejection::PermissionDenied`].
     pub fn may_take_part(&self, key: &[u8]) -> Result<(), Rejection> {
-        self.may_with_key(Right::Write, key).or_else(|_| self.may_with_key(Right::TakePart, key))
+        self.may_with_key(Right::Write, key)
+            .or_else(|_| self.may_with_key(Right::TakePart, key))
     }
 
-    /// Checks that a client may join a queue. It must have the right to read the keys that begin with `line`, and to write `key` among them.
+    /// Checks that a client may join a queue. It must have the right to read the keys that begin
+    /// with `line`, and to write `key` among them.
     ///
     /// # Errors
     ///
@@ -197,22 +233,32 @@ impl Rights {
         self.may_take_part(key)
     }
 
-    /// Checks a read-only transaction. Both branches need the right: the choice of the branch must not reveal data that
-    /// the user may not read.
+    /// Checks a read-only transaction. Both branches need the right: the choice of the branch must
+    /// not reveal data that the user may not read.
     ///
     /// # Errors
     ///
     /// [`Rejection::PermissionDenied`].
     pub fn may_read_txn(&self, txn: &TxnRequest) -> Result<(), Rejection> {
         let compared = txn.compares.iter().map(|compare| &compare.range);
-        let read = txn.success.iter().chain(&txn.failure).filter_map(|op| match op {
-            Op::Range(range) => Some(&range.range),
-            Op::Put(_) | Op::Delete(_) | Op::Txn(_) => None,
-        });
-        compared.chain(read).try_for_each(|range| self.may(Right::Read, range))
+        let read = txn
+            .success
+            .iter()
+            .chain(&txn.failure)
+            .filter_map(|op| match op {
+                Op::Range(range) => Some(&range.range),
+                Op::Put(_) | Op::Delete(_) | Op::Txn(_) => None,
+            });
+        compared
+            .chain(read)
+            .try_for_each(|range| self.may(Right::Read, range))
     }
 }
 
 fn granted(is_granted: bool) -> Result<(), Rejection> {
-    if is_granted { Ok(()) } else { Err(Rejection::PermissionDenied) }
+    if is_granted {
+        Ok(())
+    } else {
+        Err(Rejection::PermissionDenied)
+    }
 }

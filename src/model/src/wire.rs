@@ -8,15 +8,16 @@
 //! option  = 0 | 1 value
 //! ```
 //!
-//! Decoding shares the memory of its input, refuses lengths and counts that cannot fit, and never panics. It does not
-//! check whether a value makes sense.
+//! Decoding shares the memory of its input, refuses lengths and counts that cannot fit, and never
+//! panics. It does not check whether a value makes sense.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thiserror::Error;
 
-/// The bytes do not have the expected form. In this member's own log that is a fault; a peer's request is refused.
+/// The bytes do not have the expected form. In this member's own log that is a fault; a peer's
+/// request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("malformed log entry: {what}")]
 pub struct CodecError {
@@ -64,12 +65,17 @@ pub trait Wire: Sized {
     /// [`CodecError`] when the bytes are not exactly one such value.
     fn decode(mut input: Bytes) -> Result<Self, CodecError> {
         let value = Self::get(&mut input)?;
-        if input.is_empty() { Ok(value) } else { Err(CodecError::new("bytes after the end")) }
+        if input.is_empty() {
+            Ok(value)
+        } else {
+            Err(CodecError::new("bytes after the end"))
+        }
     }
 }
 
-/// Implements [`Wire`] for a type: `wire!(SetLatch { key, parties, count })` puts the fields of a struct in this order.
-/// Of an enum, each row is a tag, the fields behind it, and the value that they make:
+/// Implements [`Wire`] for a type: `wire!(SetLatch { key, parties, count })` puts the fields of a
+/// struct in this order. Of an enum, each row is a tag, the fields behind it, and the value that
+/// they make:
 ///
 /// ```text
 /// wire! { Enqueue:
@@ -79,7 +85,8 @@ pub trait Wire: Sized {
 /// }
 /// ```
 ///
-/// A tag is never reused. With `field: form`, the functions `put` and `get` of the module `form` encode the field.
+/// A tag is never reused. With `field: form`, the functions `put` and `get` of the module `form`
+/// encode the field.
 #[macro_export]
 macro_rules! wire {
     ($type:ident { $($field:ident $(: $form:ident)?),+ $(,)? }) => {
@@ -158,7 +165,11 @@ impl Wire for bool {
 
 impl<const N: usize> Wire for [bool; N] {
     fn put(&self, out: &mut BytesMut) {
-        out.put_u8(self.iter().enumerate().fold(0, |byte, (bit, flag)| byte | (u8::from(*flag) << bit)));
+        out.put_u8(
+            self.iter()
+                .enumerate()
+                .fold(0, |byte, (bit, flag)| byte | (u8::from(*flag) << bit)),
+        );
     }
 
     fn get(from: &mut Bytes) -> Result<Self, CodecError> {
@@ -203,7 +214,8 @@ impl Wire for String {
     }
 
     fn get(from: &mut Bytes) -> Result<Self, CodecError> {
-        Self::from_utf8(Bytes::get(from)?.into()).map_err(|_| CodecError::new("a text is not UTF-8"))
+        Self::from_utf8(Bytes::get(from)?.into())
+            .map_err(|_| CodecError::new("a text is not UTF-8"))
     }
 }
 
@@ -259,7 +271,11 @@ impl<T: Wire + Ord> Wire for BTreeSet<T> {
 
     fn get(from: &mut Bytes) -> Result<Self, CodecError> {
         let items = Vec::<T>::get(from)?;
-        if items.is_sorted_by(|a, b| a < b) { Ok(items.into_iter().collect()) } else { Err(OUT_OF_ORDER) }
+        if items.is_sorted_by(|a, b| a < b) {
+            Ok(items.into_iter().collect())
+        } else {
+            Err(OUT_OF_ORDER)
+        }
     }
 }
 
@@ -275,7 +291,8 @@ impl<K: Wire + Ord, V: Wire> Wire for BTreeMap<K, V> {
     fn get(from: &mut Bytes) -> Result<Self, CodecError> {
         let mut map = Self::new();
         for _ in 0..u32::get(from)? {
-            let (key, value) = (K::get(from)?, V::get(from)?);
+            let key = K::get(from)?;
+            let value = V::get(from)?;
             if map.last_key_value().is_some_and(|(last, _)| *last >= key) {
                 return Err(OUT_OF_ORDER);
             }
@@ -317,7 +334,10 @@ mod tests {
             assert_eq!(Kind::decode(Bytes::from_static(form)), Ok(kind));
         }
         for other in [&b"\x03"[..], b"\0\0", b"", b"\x02\x03\0\0"] {
-            assert!(Kind::decode(Bytes::from_static(other)).is_err(), "{other:?}");
+            assert!(
+                Kind::decode(Bytes::from_static(other)).is_err(),
+                "{other:?}"
+            );
         }
     }
 
@@ -327,7 +347,10 @@ mod tests {
         let form = map.encode();
         assert_eq!(BTreeMap::decode(form.clone()), Ok(map));
         let swapped = [&form[..4], &form[10..], &form[4..10]].concat();
-        assert_eq!(BTreeMap::<String, u8>::decode(swapped.into()), Err(OUT_OF_ORDER));
+        assert_eq!(
+            BTreeMap::<String, u8>::decode(swapped.into()),
+            Err(OUT_OF_ORDER)
+        );
         assert!(BTreeSet::<u8>::decode(Bytes::from_static(b"\x02\0\0\0\x01\x01")).is_err());
     }
 

@@ -1,5 +1,5 @@
-//! Fan-out of applied batches to the watch hub, the recipe waiters, the lease keeper, the clock of timers, the simple tokens, and clients whose
-//! rights can change while they wait.
+//! Fan-out of applied batches to the watch hub, the recipe waiters, the lease keeper, the clock of
+//! timers, the simple tokens, and clients whose rights can change while they wait.
 //!
 //! It never waits, so it never delays the apply worker.
 
@@ -70,8 +70,23 @@ impl ApplyFanout {
         let (waiters, waiter_facts) = facts();
         let (keeper, keeper_facts) = facts();
         let (timers, timer_facts) = facts();
-        let followers = Followers { waiters: waiter_facts, keeper: keeper_facts, timers: timer_facts };
-        (Self { hub, metrics, waiters, keeper, timers, tokens, rights }, followers)
+        let followers = Followers {
+            waiters: waiter_facts,
+            keeper: keeper_facts,
+            timers: timer_facts,
+        };
+        (
+            Self {
+                hub,
+                metrics,
+                waiters,
+                keeper,
+                timers,
+                tokens,
+                rights,
+            },
+            followers,
+        )
     }
 }
 

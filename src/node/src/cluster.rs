@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use consensus::{Leadership, Member, MemberChange, MemberInfo, MembersError, TransferError, VotingRole, WaitingMember};
+use consensus::{
+    Leadership, Member, MemberChange, MemberInfo, MembersError, TransferError, VotingRole,
+    WaitingMember,
+};
 use model::{ClusterNote, Command, Level, MemberId};
 use tokio::time::{Instant, timeout_at};
 
@@ -27,8 +30,8 @@ impl Cluster<'_> {
         self.handle.context().reader.level()
     }
 
-    /// Members that have recently answered this one, including itself. `None` if it does not lead, because only a leader contacts all
-    /// members.
+    /// Members that have recently answered this one, including itself. `None` if it does not lead,
+    /// because only a leader contacts all members.
     #[must_use]
     pub fn answering(self) -> Option<BTreeSet<MemberId>> {
         self.handle.context().consensus.answering()
@@ -57,13 +60,28 @@ impl Cluster<'_> {
         is_learner: bool,
     ) -> Result<(MemberId, Vec<Member>), MembersError> {
         let id = self.new_member_id(&peer_urls);
-        let voting_role = if is_learner { VotingRole::Learner } else { VotingRole::Voter };
-        let info = MemberInfo { peer_urls, voting_role, ..MemberInfo::default() };
-        let members = self.change_members(MemberChange::Add(Member { id, info, votes: false })).await?;
+        let voting_role = if is_learner {
+            VotingRole::Learner
+        } else {
+            VotingRole::Voter
+        };
+        let info = MemberInfo {
+            peer_urls,
+            voting_role,
+            ..MemberInfo::default()
+        };
+        let members = self
+            .change_members(MemberChange::Add(Member {
+                id,
+                info,
+                votes: false,
+            }))
+            .await?;
         Ok((id, members))
     }
 
-    /// Changes the membership and returns all members. A removed member does not join again by itself.
+    /// Changes the membership and returns all members. A removed member does not join again by
+    /// itself.
     ///
     /// # Errors
     ///
@@ -72,18 +90,30 @@ impl Cluster<'_> {
         let removed = match &change {
             MemberChange::Remove(id) => {
                 // This member may be behind, and not have the name of the other one yet.
-                self.handle.confirm_reads().await.map_err(|_| MembersError::NoLeader)?;
+                self.handle
+                    .confirm_reads()
+                    .await
+                    .map_err(|_| MembersError::NoLeader)?;
                 self.members().into_iter().find(|member| member.id == *id)
             }
             _ => None,
         };
-        // The note comes first: the removed member may be this one, and it may request admission again as soon as it is removed.
-        let removed = removed.map(|member| (member.id, member.info.name)).filter(|(_, name)| !name.is_empty());
+        // The note comes first: the removed member may be this one, and it may request admission
+        // again as soon as it is removed.
+        let removed = removed
+            .map(|member| (member.id, member.info.name))
+            .filter(|(_, name)| !name.is_empty());
         if let Some((id, name)) = &removed {
             self.note_removal(name, Some(*id)).await?;
         }
-        let changed = self.handle.context().consensus.change_members(change, self.deadline()).await;
-        // A member that is not found may have been removed by an earlier attempt whose answer was lost.
+        let changed = self
+            .handle
+            .context()
+            .consensus
+            .change_members(change, self.deadline())
+            .await;
+        // A member that is not found may have been removed by an earlier attempt whose answer was
+        // lost.
         if let (Some((_, name)), Err(error)) = (&removed, &changed)
             && !matches!(error, MembersError::Unknown | MembersError::NotFound)
         {
@@ -93,10 +123,20 @@ impl Cluster<'_> {
     }
 
     async fn note_removal(self, name: &str, member: Option<MemberId>) -> Result<(), MembersError> {
-        let note = Command::Cluster(ClusterNote::Removal { name: name.to_owned(), member });
-        let noted = self.handle.context().proposer.propose_as_cluster(note).await;
+        let note = Command::Cluster(ClusterNote::Removal {
+            name: name.to_owned(),
+            member,
+        });
+        let noted = self
+            .handle
+            .context()
+            .proposer
+            .propose_as_cluster(note)
+            .await;
         noted.map(drop).map_err(|error| match error {
-            Error::Unavailable(unavailable) if unavailable.outcome_unknown() => MembersError::Unknown,
+            Error::Unavailable(unavailable) if unavailable.outcome_unknown() => {
+                MembersError::Unknown
+            }
             _ => MembersError::NoLeader,
         })
     }
@@ -111,8 +151,18 @@ impl Cluster<'_> {
     pub(crate) fn explained(self, fault: consensus::Error) -> Failure {
         let config = self.handle.config();
         match fault {
-            consensus::Error::Removed if self.handle.context().reader.removed_member(&config.name).is_some() => {
-                Failure::Dismissed { name: config.name.clone(), urls: config.peer_urls.join(",") }
+            consensus::Error::Removed
+                if self
+                    .handle
+                    .context()
+                    .reader
+                    .removed_member(&config.name)
+                    .is_some() =>
+            {
+                Failure::Dismissed {
+                    name: config.name.clone(),
+                    urls: config.peer_urls.join(","),
+                }
             }
             fault => fault.into(),
         }
@@ -124,34 +174,55 @@ impl Cluster<'_> {
     ///
     /// [`TransferError`].
     pub async fn move_leader(self, target: MemberId) -> Result<(), TransferError> {
-        self.handle.context().consensus.move_leader(target, self.deadline()).await
+        self.handle
+            .context()
+            .consensus
+            .move_leader(target, self.deadline())
+            .await
     }
 
     fn deadline(self) -> Instant {
         Instant::now() + self.handle.config().request_timeout()
     }
 
-    /// Returns an id that no member has had. It is a hash of the URLs, as in etcd, and of a number that is used only once.
+    /// Returns an id that no member has had. It is a hash of the URLs, as in etcd, and of a number
+    /// that is used only once.
     fn new_member_id(self, peer_urls: &[String]) -> MemberId {
-        let number = self.handle.context().proposer.ids().proposal().to_be_bytes();
+        let number = self
+            .handle
+            .context()
+            .proposer
+            .ids()
+            .proposal()
+            .to_be_bytes();
         MemberId::new(hash([peer_urls.concat().as_bytes(), &number].concat()))
     }
 
-    /// Health of all members. Takes up to a second if one does not answer and no leader reports its silence.
+    /// Health of all members. Takes up to a second if one does not answer and no leader reports its
+    /// silence.
     pub async fn health(self) -> Arc<ClusterHealth> {
-        self.handle.inner().health.health(self.handle.context()).await
+        self.handle
+            .inner()
+            .health
+            .health(self.handle.context())
+            .await
     }
 
     /// Recent traffic of all members. Takes as long as [`Self::health`].
     pub async fn traffic(self) -> Arc<ClusterTraffic> {
-        self.handle.inner().health.traffic(self.handle.context()).await
+        self.handle
+            .inner()
+            .health
+            .traffic(self.handle.context())
+            .await
     }
 
     /// Waits until a leader is known.
     ///
     /// # Errors
     ///
-    /// [`Unavailable::NoLeader`] at the deadline, [`Unavailable::Stopped`] when the member stops first.
+    /// [`Unavailable::NoLeader`] at the deadline, [`Unavailable::Stopped`] when the member stops
+    /// first.
     pub async fn wait_for_leader(self, deadline: Instant) -> Result<(), Unavailable> {
         let mut leadership = self.handle.context().consensus.leadership();
         let known = leadership.wait_for(|leadership| !matches!(leadership, Leadership::None));

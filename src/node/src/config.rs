@@ -22,7 +22,8 @@ pub struct Config {
     pub wal_dir: Option<PathBuf>,
     /// Members that this one asks about the cluster. If there is none, they found it.
     pub initial_cluster: InitialCluster,
-    /// Whether a founder first listens for members of an older cluster, in which it may have had a place. Tests skip that.
+    /// Whether a founder first listens for members of an older cluster, in which it may have had a
+    /// place. Tests skip that.
     pub listens_for_cluster: bool,
     /// Finds the members of `initial_cluster` if the settings do not name them.
     pub discovery: Option<Arc<dyn Discovery>>,
@@ -67,7 +68,8 @@ pub struct Config {
 /// Settings of the maintenance that a member does without requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Upkeep {
-    /// Quota of live keys and values in bytes. Above it, commands that take space are refused. `None` for no quota.
+    /// Quota of live keys and values in bytes. Above it, commands that take space are refused.
+    /// `None` for no quota.
     pub quota_bytes: Option<u64>,
     /// Whether the alarm that a quota raised ends once there is space again.
     pub frees_quota_alarm: bool,
@@ -109,8 +111,8 @@ pub enum ClusterState {
     New,
     /// The cluster exists. This member can only join it.
     Existing,
-    /// The cluster has lost its majority for good. This member continues alone with all its data. Without data, it creates
-    /// the cluster.
+    /// The cluster has lost its majority for good. This member continues alone with all its data.
+    /// Without data, it creates the cluster.
     Lost,
 }
 
@@ -119,7 +121,8 @@ pub enum ClusterState {
 pub enum PeerListen {
     /// Listens at these addresses. If the port is in use, the member does not start.
     At(Vec<String>),
-    /// Listens at these addresses, unless the port is in use: a single member needs no peers until its cluster grows.
+    /// Listens at these addresses, unless the port is in use: a single member needs no peers until
+    /// its cluster grows.
     IfFree(Vec<String>),
 }
 
@@ -137,7 +140,10 @@ pub enum AutoCompaction {
 impl Config {
     /// The members of the list besides this one: their peer URLs by name.
     pub(crate) fn others(&self) -> impl Iterator<Item = (&String, &Vec<String>)> {
-        self.initial_cluster.members.iter().filter(|(name, _)| **name != self.name)
+        self.initial_cluster
+            .members
+            .iter()
+            .filter(|(name, _)| **name != self.name)
     }
 
     /// Whether the settings name other members, or a service that finds them.
@@ -151,8 +157,8 @@ impl Config {
         Duration::from_secs(5) + 2 * self.election_timeout
     }
 
-    /// Shortest TTL of a lease in seconds: one and a half election timeouts, rounded up, so that a lease outlives the
-    /// choice of a new leader.
+    /// Shortest TTL of a lease in seconds: one and a half election timeouts, rounded up, so that a
+    /// lease outlives the choice of a new leader.
     #[must_use]
     pub fn lease_ttl_min(&self) -> i64 {
         let millis = i64::try_from(self.election_timeout.as_millis()).unwrap_or(i64::MAX / 4);

@@ -17,8 +17,8 @@ pub enum Error {
     /// The name of a request was given to another one before. Choose a new name for each request.
     #[error("the key was used for another request")]
     KeyReused,
-    /// The client has reached the limit of this resource. Nothing happened. End another request or stream that uses the
-    /// resource first.
+    /// The client has reached the limit of this resource. Nothing happened. End another request or
+    /// stream that uses the resource first.
     #[error("{0} limit reached")]
     LimitReached(&'static str),
     /// A password that bcrypt would cut off. Choose a shorter one.
@@ -27,7 +27,8 @@ pub enum Error {
     /// This member only checks tokens. Authenticate at one that has the key to sign with.
     #[error("auth: token signing attempted with verify-only key")]
     VerifyOnly,
-    /// Local and temporary failure. [`Unavailable::outcome_unknown`] returns whether a write may have happened.
+    /// Local and temporary failure. [`Unavailable::outcome_unknown`] returns whether a write may
+    /// have happened.
     #[error("{0}")]
     Unavailable(#[from] Unavailable),
     /// The member cannot continue (disk error, corruption), and is about to stop.

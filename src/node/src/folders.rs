@@ -1,5 +1,5 @@
-//! Listing of a prefix as keys and folders. A folder stands for all keys that are equal up to a delimiter; the time to find it does not
-//! depend on the number of its keys.
+//! Listing of a prefix as keys and folders. A folder stands for all keys that are equal up to a
+//! delimiter; the time to find it does not depend on the number of its keys.
 
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, RangeResponse, Revision, Right, Rights};
@@ -68,11 +68,16 @@ impl Handle {
     /// # Errors
     ///
     /// See [`Error`]; nothing is ever changed.
-    pub async fn folder(&self, identity: &Identity, request: FolderRequest) -> Result<Folder, Error> {
+    pub async fn folder(
+        &self,
+        identity: &Identity,
+        request: FolderRequest,
+    ) -> Result<Folder, Error> {
         self.search(identity, request, usize::MAX, |_| true).await
     }
 
-    /// Finds the `wanted` entries below a prefix. Examines at most `looks_max` entries, and then ends the part early.
+    /// Finds the `wanted` entries below a prefix. Examines at most `looks_max` entries, and then
+    /// ends the part early.
     ///
     /// # Errors
     ///
@@ -85,30 +90,60 @@ impl Handle {
         wanted: impl Fn(&Entry) -> bool + Send + Sync + 'static,
     ) -> Result<Folder, Error> {
         let all = RangeRequest::new(KeyRange::prefix(request.prefix.clone())).at(request.revision);
-        let all = RangeRequest { serializable: request.serializable, ..all };
-        self.read_part(identity, &all, move |reader| read(reader, &request, looks_max, &wanted)).await
+        let all = RangeRequest {
+            serializable: request.serializable,
+            ..all
+        };
+        self.read_part(identity, &all, move |reader| {
+            read(reader, &request, looks_max, &wanted)
+        })
+        .await
     }
 
-    /// Reads the first keys of a range in byte order: at most `limit` of the request, and about 4 MiB. The request must not sort or filter.
+    /// Reads the first keys of a range in byte order: at most `limit` of the request, and about 4
+    /// MiB. The request must not sort or filter.
     ///
     /// # Errors
     ///
     /// As [`Self::folder`].
-    pub async fn first_of_range(&self, identity: &Identity, request: RangeRequest) -> Result<RangeResponse, Error> {
-        let keys_max = usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-        let bounds = PageBounds { keys_max, bytes_max: BYTES_MAX, keys_only: request.keys_only };
-        let RangeRequest { range, revision, .. } = request.clone();
+    pub async fn first_of_range(
+        &self,
+        identity: &Identity,
+        request: RangeRequest,
+    ) -> Result<RangeResponse, Error> {
+        let keys_max = usize::try_from(request.limit)
+            .ok()
+            .filter(|limit| *limit > 0)
+            .unwrap_or(usize::MAX);
+        let bounds = PageBounds {
+            keys_max,
+            bytes_max: BYTES_MAX,
+            keys_only: request.keys_only,
+        };
+        let RangeRequest {
+            range, revision, ..
+        } = request.clone();
         self.read_part(identity, &request, move |reader| {
             let page = reader.page(&range, revision, bounds)?;
             let behind = match page.next {
                 Some(next) => {
                     let rest = RangeRequest::new(range.rest_from(next)).at(page.at);
-                    reader.range(&RangeRequest { count_only: true, ..rest })?.count
+                    reader
+                        .range(&RangeRequest {
+                            count_only: true,
+                            ..rest
+                        })?
+                        .count
                 }
                 None => 0,
             };
             let count = behind + i64::try_from(page.kvs.len()).unwrap_or(i64::MAX);
-            Ok(RangeResponse { revision: page.revision, kvs: page.kvs, more: behind > 0, count })
+            Ok(RangeResponse {
+                revision: page.revision,
+                kvs: page.kvs,
+                more: behind > 0,
+                count,
+            })
         })
         .await
     }
@@ -127,7 +162,11 @@ impl Handle {
         let permission = ReadPermission::check(self.auth().current(), identity, may_read)?;
         let reader = &self.context().reader;
         let is_short = all.revision == Revision::ZERO && has_few_keys(reader, &all.range);
-        let part = if is_short { read(reader)? } else { self.read_aside(identity, read).await? };
+        let part = if is_short {
+            read(reader)?
+        } else {
+            self.read_aside(identity, read).await?
+        };
         permission.check_again(&self.auth().current())?;
         Ok(part)
     }
@@ -140,9 +179,19 @@ fn read(
     wanted: impl Fn(&Entry) -> bool,
 ) -> Result<Folder, ReadError> {
     let all = KeyRange::prefix(request.prefix.clone());
-    let bounds = PageBounds { keys_max: KEYS_AT_ONCE, bytes_max: BYTES_MAX, keys_only: request.names_only };
-    let mut folder = Folder { entries: Vec::new(), next: None, at: request.revision, looks: 0 };
-    let (mut next, mut bytes) = (Some(request.from.clone().max(all.start().clone())), 0);
+    let bounds = PageBounds {
+        keys_max: KEYS_AT_ONCE,
+        bytes_max: BYTES_MAX,
+        keys_only: request.names_only,
+    };
+    let mut folder = Folder {
+        entries: Vec::new(),
+        next: None,
+        at: request.revision,
+        looks: 0,
+    };
+    let mut next = Some(request.from.clone().max(all.start().clone()));
+    let mut bytes = 0;
     // Prefix of the last folder.
     let mut last: Option<Bytes> = None;
     while let Some(from) = next.take() {
@@ -153,10 +202,16 @@ fn read(
         let page = reader.page(&rest, folder.at, bounds)?;
         (folder.at, next) = (page.at, page.next);
         for kv in page.kvs {
-            if last.as_ref().is_some_and(|prefix| kv.key.starts_with(prefix)) {
+            if last
+                .as_ref()
+                .is_some_and(|prefix| kv.key.starts_with(prefix))
+            {
                 continue;
             }
-            if folder.entries.len() >= request.limit || bytes >= BYTES_MAX || folder.looks >= looks_max {
+            if folder.entries.len() >= request.limit
+                || bytes >= BYTES_MAX
+                || folder.looks >= looks_max
+            {
                 folder.next = Some(kv.key);
                 return Ok(folder);
             }
@@ -164,7 +219,10 @@ fn read(
             last = folder_of(&kv.key, request);
             let size = kv.key.len() + kv.value.len();
             let mut entry = match &last {
-                Some(prefix) => Entry::Folder { prefix: prefix.clone(), keys: None },
+                Some(prefix) => Entry::Folder {
+                    prefix: prefix.clone(),
+                    keys: None,
+                },
                 None => Entry::Key(kv),
             };
             if !wanted(&entry) {
@@ -193,17 +251,25 @@ fn read(
 
 /// Returns the prefix of the folder that contains a key, if there is one.
 fn folder_of(key: &Bytes, request: &FolderRequest) -> Option<Bytes> {
-    let (name, delimiter) = (&key[request.prefix.len()..], &request.delimiter);
+    let name = &key[request.prefix.len()..];
+    let delimiter = &request.delimiter;
     if delimiter.is_empty() {
         return None;
     }
-    let at = name.windows(delimiter.len()).position(|part| part == &delimiter[..])?;
+    let at = name
+        .windows(delimiter.len())
+        .position(|part| part == &delimiter[..])?;
     Some(key.slice(..request.prefix.len() + at + delimiter.len()))
 }
 
 fn count(reader: &Reader, prefix: Bytes, at: Revision) -> Result<i64, ReadError> {
     let range = RangeRequest::new(KeyRange::prefix(prefix)).at(at);
-    Ok(reader.range(&RangeRequest { count_only: true, ..range })?.count)
+    Ok(reader
+        .range(&RangeRequest {
+            count_only: true,
+            ..range
+        })?
+        .count)
 }
 
 #[cfg(test)]
@@ -218,17 +284,38 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let node = testing::start(directory.path().join("a")).await;
         let handle = node.handle();
-        let mut keys: Vec<String> = (0..3 * KEYS_AT_ONCE).map(|number| format!("/a/many/{number}")).collect();
-        keys.extend(["/a/few/1", "/a/few/2", "/a/key", "/a/many", "/a/z/1", "/b/1"].map(str::to_owned));
+        let mut keys: Vec<String> = (0..3 * KEYS_AT_ONCE)
+            .map(|number| format!("/a/many/{number}"))
+            .collect();
+        keys.extend(
+            [
+                "/a/few/1", "/a/few/2", "/a/key", "/a/many", "/a/z/1", "/b/1",
+            ]
+            .map(str::to_owned),
+        );
         for key in keys {
-            let put = PutRequest { key: key.into(), value: "v".into(), ..PutRequest::default() };
+            let put = PutRequest {
+                key: key.into(),
+                value: "v".into(),
+                ..PutRequest::default()
+            };
             handle.put(Identity::default(), put).await.unwrap();
         }
-        let request =
-            FolderRequest { prefix: "/a/".into(), delimiter: "/".into(), limit: 2, ..FolderRequest::default() };
-        let (mut found, mut from, mut revision) = (Vec::new(), Bytes::new(), Revision::ZERO);
+        let request = FolderRequest {
+            prefix: "/a/".into(),
+            delimiter: "/".into(),
+            limit: 2,
+            ..FolderRequest::default()
+        };
+        let mut found = Vec::new();
+        let mut from = Bytes::new();
+        let mut revision = Revision::ZERO;
         loop {
-            let request = FolderRequest { from, revision, ..request.clone() };
+            let request = FolderRequest {
+                from,
+                revision,
+                ..request.clone()
+            };
             let part = handle.folder(&Identity::default(), request).await.unwrap();
             assert!(part.entries.len() <= 2 && (revision == Revision::ZERO || part.at == revision));
             revision = part.at;
@@ -240,22 +327,60 @@ mod tests {
             from = next;
         }
         let many = i64::try_from(3 * KEYS_AT_ONCE).unwrap();
-        let expected =
-            [("/a/few/", Some(2)), ("/a/key", None), ("/a/many", None), ("/a/many/", Some(many)), ("/a/z/", Some(1))];
-        assert_eq!(found, expected.map(|(name, keys)| (Bytes::from_static(name.as_bytes()), keys)));
-        let all = FolderRequest { delimiter: Bytes::new(), names_only: true, limit: 1000, ..request.clone() };
+        let expected = [
+            ("/a/few/", Some(2)),
+            ("/a/key", None),
+            ("/a/many", None),
+            ("/a/many/", Some(many)),
+            ("/a/z/", Some(1)),
+        ];
+        assert_eq!(
+            found,
+            expected.map(|(name, keys)| (Bytes::from_static(name.as_bytes()), keys))
+        );
+        let all = FolderRequest {
+            delimiter: Bytes::new(),
+            names_only: true,
+            limit: 1000,
+            ..request.clone()
+        };
         let all = handle.folder(&Identity::default(), all).await.unwrap();
         assert_eq!((all.entries.len(), all.next), (3 * KEYS_AT_ONCE + 5, None));
         let is_few = |entry: &Entry| matches!(entry, Entry::Folder { prefix, .. } if prefix.ends_with(b"few/"));
         let search = async |from, looks_max| {
-            let request = FolderRequest { from, ..request.clone() };
-            handle.search(&Identity::default(), request, looks_max, is_few).await.unwrap()
+            let request = FolderRequest {
+                from,
+                ..request.clone()
+            };
+            handle
+                .search(&Identity::default(), request, looks_max, is_few)
+                .await
+                .unwrap()
         };
-        assert_eq!(search(Bytes::new(), 9).await.entries, [Entry::Folder { prefix: "/a/few/".into(), keys: Some(2) }]);
+        assert_eq!(
+            search(Bytes::new(), 9).await.entries,
+            [Entry::Folder {
+                prefix: "/a/few/".into(),
+                keys: Some(2)
+            }]
+        );
         let part = search("/a/key".into(), 2).await;
-        assert_eq!((part.entries, part.next), (Vec::new(), Some("/a/many/0".into())));
-        let elsewhere = FolderRequest { from: "/b/".into(), ..request };
-        assert_eq!(handle.folder(&Identity::default(), elsewhere).await.unwrap().entries, []);
+        assert_eq!(
+            (part.entries, part.next),
+            (Vec::new(), Some("/a/many/0".into()))
+        );
+        let elsewhere = FolderRequest {
+            from: "/b/".into(),
+            ..request
+        };
+        assert_eq!(
+            handle
+                .folder(&Identity::default(), elsewhere)
+                .await
+                .unwrap()
+                .entries,
+            []
+        );
         drop(handle);
         node.stop().await.unwrap();
     }

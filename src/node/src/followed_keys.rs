@@ -1,8 +1,11 @@
-//! Limit on the keys that this member keeps in memory for the streams and the waiting requests of one user. Without authentication, all clients
-//! are one user. The keys of a follower that requests share count for their namespace instead.
+//! Limit on the keys that this member keeps in memory for the streams and the waiting requests of
+//! one user. Without authentication, all clients are one user. The keys of a follower that requests
+//! share count for their namespace instead.
 //!
-//! The writers of a namespace decide the size of its keys. So each namespace has a limit of its own, and one namespace alone cannot end the user's
-//! streams in others. The subjects of one [tenant](model::Identity::tenant) are one user, but each has a guaranteed part of a namespace's limit.
+//! The writers of a namespace decide the size of its keys. So each namespace has a limit of its
+//! own, and one namespace alone cannot end the user's streams in others. The subjects of one
+//! [tenant](model::Identity::tenant) are one user, but each has a guaranteed part of a namespace's
+//! limit.
 
 use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
@@ -16,21 +19,37 @@ use crate::keyed_semaphore::KeyedSemaphore;
 use crate::memory_budget::{MemoryBudget, MemoryReservation};
 use crate::weak_map::WeakMap;
 
-/// Maximum size of these keys and their values in one namespace, in bytes. Above it, a user cannot follow further keys there.
-const BYTES_MAX: usize = if cfg!(test) { 1024 * 1024 } else { 256 * 1024 * 1024 };
+/// Maximum size of these keys and their values in one namespace, in bytes. Above it, a user cannot
+/// follow further keys there.
+const BYTES_MAX: usize = if cfg!(test) {
+    1024 * 1024
+} else {
+    256 * 1024 * 1024
+};
 
-/// The same for all namespaces together. One namespace can take twice its limit, because its last read can have that size too.
+/// The same for all namespaces together. One namespace can take twice its limit, because its last
+/// read can have that size too.
 const TOTAL_BYTES_MAX: usize = 3 * BYTES_MAX;
 
-/// Memory that one subject can use in a namespace, even if the other subjects of its tenant have reached [`BYTES_MAX`].
+/// Memory that one subject can use in a namespace, even if the other subjects of its tenant have
+/// reached [`BYTES_MAX`].
 const GUARANTEED_BYTES: usize = BYTES_MAX / 32;
 
 /// The owner of a budget.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Account {
-    Total { user: String },
-    Namespace { user: String, namespace: Vec<u8> },
-    Client { user: String, namespace: Vec<u8>, client: String },
+    Total {
+        user: String,
+    },
+    Namespace {
+        user: String,
+        namespace: Vec<u8>,
+    },
+    Client {
+        user: String,
+        namespace: Vec<u8>,
+        client: String,
+    },
 }
 
 /// The budgets in use, and some unused ones.
@@ -41,10 +60,15 @@ struct Accounts {
     sweep_at: usize,
 }
 
-/// The namespace of a key in the limits of followed keys. For a key without a namespace, this is its start up to the first slash, or empty.
+/// The namespace of a key in the limits of followed keys. For a key without a namespace, this is
+/// its start up to the first slash, or empty.
 #[must_use]
 pub fn namespace_or_folder(key: &[u8]) -> &[u8] {
-    let folder = || key.iter().position(|byte| *byte == b'/').map_or(&[][..], |slash| &key[..=slash]);
+    let folder = || {
+        key.iter()
+            .position(|byte| *byte == b'/')
+            .map_or(&[][..], |slash| &key[..=slash])
+    };
     namespace_of(key).map_or_else(folder, |(name, _)| name)
 }
 
@@ -59,27 +83,45 @@ pub(crate) type AnyInbox = Box<dyn Any + Send + Sync>;
 pub(crate) struct FollowedKeys {
     accounts: Mutex<Accounts>,
     long_reads: KeyedSemaphore,
-    /// The inboxes of the shared followers, by the prefix of their keys and the type of their summary.
+    /// The inboxes of the shared followers, by the prefix of their keys and the type of their
+    /// summary.
     pub(crate) inboxes: WeakMap<(Bytes, TypeId), OnceCell<AnyInbox>>,
 }
 
 impl Default for FollowedKeys {
     fn default() -> Self {
-        Self { accounts: Mutex::default(), long_reads: KeyedSemaphore::new(1), inboxes: WeakMap::default() }
+        Self {
+            accounts: Mutex::default(),
+            long_reads: KeyedSemaphore::new(1),
+            inboxes: WeakMap::default(),
+        }
     }
 }
 
 impl FollowedKeys {
-    /// Waits until no other follower of a user reads many keys. Keys count only after they are read, so concurrent reads would pass the limit.
+    /// Waits until no other follower of a user reads many keys. Keys count only after they are
+    /// read, so concurrent reads would pass the limit.
     pub(crate) async fn turn(&self, user: &str) -> OwnedSemaphorePermit {
         let turns = self.long_reads.of(user.as_bytes());
-        turns.acquire_owned().await.expect("the semaphore is never closed")
+        turns
+            .acquire_owned()
+            .await
+            .expect("the semaphore is never closed")
     }
 
-    /// Returns an empty reservation for one stream or request in a namespace. `client` is the user itself, or one of its subjects.
-    pub(crate) fn reservation(&self, user: &str, client: &str, namespace: &[u8]) -> MemoryReservation {
-        let account =
-            Account::Client { user: user.to_owned(), namespace: namespace.to_vec(), client: client.to_owned() };
+    /// Returns an empty reservation for one stream or request in a namespace. `client` is the user
+    /// itself, or one of its subjects.
+    pub(crate) fn reservation(
+        &self,
+        user: &str,
+        client: &str,
+        namespace: &[u8],
+    ) -> MemoryReservation {
+        let account = Account::Client {
+            user: user.to_owned(),
+            namespace: namespace.to_vec(),
+            client: client.to_owned(),
+        };
         let Accounts { budgets, sweep_at } = &mut *self.accounts.lock();
         if let Some(budget) = budgets.get(&account) {
             return budget.reservation();
@@ -91,11 +133,19 @@ impl FollowedKeys {
             }
             *sweep_at = 2 * budgets.len();
         }
-        let total = budgets.entry(Account::Total { user: user.to_owned() });
-        let of_namespace =
-            MemoryBudget::new(BYTES_MAX).within(total.or_insert_with(|| MemoryBudget::new(TOTAL_BYTES_MAX)));
-        let in_namespace = Account::Namespace { user: user.to_owned(), namespace: namespace.to_vec() };
-        let share = budgets.entry(in_namespace).or_insert(of_namespace).share(GUARANTEED_BYTES);
+        let total = budgets.entry(Account::Total {
+            user: user.to_owned(),
+        });
+        let of_namespace = MemoryBudget::new(BYTES_MAX)
+            .within(total.or_insert_with(|| MemoryBudget::new(TOTAL_BYTES_MAX)));
+        let in_namespace = Account::Namespace {
+            user: user.to_owned(),
+            namespace: namespace.to_vec(),
+        };
+        let share = budgets
+            .entry(in_namespace)
+            .or_insert(of_namespace)
+            .share(GUARANTEED_BYTES);
         budgets.entry(account).or_insert(share).reservation()
     }
 }
@@ -128,7 +178,9 @@ mod tests {
         assert!(reserve("greedy", 1).is_none());
         let _modest = reserve("modest", GUARANTEED_BYTES - 1).unwrap();
         assert!(reserve("modest", 1).is_none());
-        let others: Vec<_> = (0..100).map_while(|number| reserve(&number.to_string(), GUARANTEED_BYTES - 1)).collect();
+        let others: Vec<_> = (0..100)
+            .map_while(|number| reserve(&number.to_string(), GUARANTEED_BYTES - 1))
+            .collect();
         assert_eq!(others.len(), BYTES_MAX / GUARANTEED_BYTES);
     }
 

@@ -1,4 +1,5 @@
-//! The handle of a running member: keys, transactions and watches, and the proposals and reads of the other modules of this crate.
+//! The handle of a running member: keys, transactions and watches, and the proposals and reads of
+//! the other modules of this crate.
 //!
 //! Its other methods are in `sub_handles`, by subject.
 
@@ -8,8 +9,9 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use consensus::{RaftMetrics, ReadIndexError, in_own_task};
 use model::{
-    ClusterId, Command, DeleteRequest, DeleteResponse, Identity, KeyRange, Limits, LogIndex, MemberId, Op, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, Revision, Right, Rights, Term, TxnRequest, TxnResponse,
+    ClusterId, Command, DeleteRequest, DeleteResponse, Identity, KeyRange, Limits, LogIndex,
+    MemberId, Op, PutRequest, PutResponse, RangeRequest, RangeResponse, Revision, Right, Rights,
+    Term, TxnRequest, TxnResponse,
 };
 use recipes::{Guard, InUse, Invalid, Recipe};
 use state::{Outcome, ReadError, Reader};
@@ -37,8 +39,9 @@ use crate::metrics::Metrics;
 use crate::request_size::{self, ANSWER_BYTES_MAX, LARGE_KIB};
 use crate::traffic::Traffic;
 
-/// Maximum number of keys that a range reads on the thread of its request; fewer if their values are long. Other requests wait for that, a
-/// fraction of a millisecond. Moving the read to another thread costs as much as reading a hundred keys.
+/// Maximum number of keys that a range reads on the thread of its request; fewer if their values
+/// are long. Other requests wait for that, a fraction of a millisecond. Moving the read to another
+/// thread costs as much as reading a hundred keys.
 pub(crate) const KEYS_AT_ONCE: usize = 500;
 
 /// Maximum number of keys that a transaction reads on the thread of its request.
@@ -84,7 +87,9 @@ pub struct Handle {
 
 impl std::fmt::Debug for Handle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Handle").field("config", &self.inner.config).finish_non_exhaustive()
+        f.debug_struct("Handle")
+            .field("config", &self.inner.config)
+            .finish_non_exhaustive()
     }
 }
 
@@ -96,7 +101,8 @@ pub(crate) struct Inner {
     pub(crate) health: HealthCache,
     pub(crate) keeper: KeeperHandle,
     pub(crate) waiters: WaitersHandle,
-    /// One permit for each queue whose consumers wait at this member. The consumer that has it watches the queue.
+    /// One permit for each queue whose consumers wait at this member. The consumer that has it
+    /// watches the queue.
     pub(crate) turns: KeyedSemaphore,
     pub(crate) give_ups: GiveUps,
     pub(crate) session_streams: OpenStreams,
@@ -105,7 +111,8 @@ pub(crate) struct Inner {
     pub(crate) large_reads: LongRequests,
     /// The [places](request_size::USER_PLACES) of each tenant among the writes under way.
     pub(crate) user_writes: KeyedSemaphore,
-    /// The [calls](crate::leases::LIFE_CALLS_MAX) of each tenant that ask the leader for the lives of leases.
+    /// The [calls](crate::leases::LIFE_CALLS_MAX) of each tenant that ask the leader for the lives
+    /// of leases.
     pub(crate) life_calls: KeyedSemaphore,
     pub(crate) woken_writes: WokenWrites,
     pub(crate) large_values: LargeValues,
@@ -117,26 +124,43 @@ pub(crate) struct Inner {
 
 impl Handle {
     pub(crate) fn new(inner: Inner) -> Self {
-        Self { inner: Arc::new(inner), guards: Bytes::new(), request: None }
+        Self {
+            inner: Arc::new(inner),
+            guards: Bytes::new(),
+            request: None,
+        }
     }
 
-    /// Returns a handle whose writes happen only while these claims hold. Otherwise, they are refused with
-    /// [`model::Rejection::ClaimNotHeld`]. The claims are checked when the log entry of the write is applied.
+    /// Returns a handle whose writes happen only while these claims hold. Otherwise, they are
+    /// refused with [`model::Rejection::ClaimNotHeld`]. The claims are checked when the log entry
+    /// of the write is applied.
     ///
     /// # Errors
     ///
     /// [`Invalid`] when the claims are invalid in every state.
     pub fn while_held(&self, guards: &[Guard]) -> Result<Self, Invalid> {
-        let guards = if guards.is_empty() { Bytes::new() } else { recipes::encode_guards(guards)? };
-        Ok(Self { guards, ..self.clone() })
+        let guards = if guards.is_empty() {
+            Bytes::new()
+        } else {
+            recipes::encode_guards(guards)?
+        };
+        Ok(Self {
+            guards,
+            ..self.clone()
+        })
     }
 
-    /// Returns a handle for one request that may arrive several times. The first recipe through it that makes a change, and is not safe to
-    /// repeat, is executed only once for all arrivals. Each arrival gets the same outcome, with two exceptions: a message whose loan is
-    /// over ([`recipes::sync::TakeOutcome::Over`]), and a place that was taken with a new session, which is returned in its present state.
+    /// Returns a handle for one request that may arrive several times. The first recipe through it
+    /// that makes a change, and is not safe to repeat, is executed only once for all arrivals. Each
+    /// arrival gets the same outcome, with two exceptions: a message whose loan is over
+    /// ([`recipes::sync::TakeOutcome::Over`]), and a place that was taken with a new session, which
+    /// is returned in its present state.
     #[must_use]
     pub fn for_request(&self, request: RequestKey) -> Self {
-        Self { request: Some(Arc::new(request)), ..self.clone() }
+        Self {
+            request: Some(Arc::new(request)),
+            ..self.clone()
+        }
     }
 
     /// Request of a handle from [`Self::for_request`].
@@ -147,7 +171,11 @@ impl Handle {
 
     /// Returns a handle for the member's own commands, without claims and without a request.
     pub(crate) fn plain(&self) -> Self {
-        Self { guards: Bytes::new(), request: None, ..self.clone() }
+        Self {
+            guards: Bytes::new(),
+            request: None,
+            ..self.clone()
+        }
     }
 
     pub(crate) fn inner(&self) -> &Inner {
@@ -180,7 +208,8 @@ impl Handle {
         }
     }
 
-    /// Milliseconds since 1970 by this member's wall clock: for records that people read, never for a decision.
+    /// Milliseconds since 1970 by this member's wall clock: for records that people read, never for
+    /// a decision.
     #[must_use]
     pub fn wall_clock_ms(&self) -> u64 {
         self.context().proposer.wall_clock_ms()
@@ -231,7 +260,8 @@ impl Handle {
         self.context().reader.in_use()
     }
 
-    /// Number of superseded versions of keys that were removed from the store, because a compaction had dropped them.
+    /// Number of superseded versions of keys that were removed from the store, because a compaction
+    /// had dropped them.
     #[must_use]
     pub fn reclaimed_versions(&self) -> u64 {
         self.context().reader.reclaimed_versions()
@@ -249,7 +279,8 @@ impl Handle {
         self.context().consensus.measured()
     }
 
-    /// Channel that turns true when the member begins to stop. Then end streams and refuse new requests.
+    /// Channel that turns true when the member begins to stop. Then end streams and refuse new
+    /// requests.
     #[must_use]
     pub fn stopping(&self) -> latest::Receiver<bool> {
         self.inner.stopping.clone()
@@ -273,7 +304,11 @@ impl Handle {
     /// # Errors
     ///
     /// See [`Error`].
-    pub async fn delete(&self, identity: Identity, delete: DeleteRequest) -> Result<DeleteResponse, Error> {
+    pub async fn delete(
+        &self,
+        identity: Identity,
+        delete: DeleteRequest,
+    ) -> Result<DeleteResponse, Error> {
         delete.check()?;
         match self.propose(identity, Command::Delete(delete)).await? {
             (_, Outcome::Delete(response)) => Ok(response),
@@ -297,12 +332,15 @@ impl Handle {
             }
             let txn = Arc::new(txn);
             let permission =
-                ReadPermission::check(self.auth().current(), &identity, |rights: &Rights| rights.may_read_txn(&txn))?;
+                ReadPermission::check(self.auth().current(), &identity, |rights: &Rights| {
+                    rights.may_read_txn(&txn)
+                })?;
             let response = if is_short(&txn) {
                 self.context().reader.read_txn(&txn)?
             } else {
                 let txn = Arc::clone(&txn);
-                self.read_aside(&identity, move |reader| reader.read_txn(&txn)).await?
+                self.read_aside(&identity, move |reader| reader.read_txn(&txn))
+                    .await?
             };
             permission.check_again(&self.auth().current())?;
             return Ok(response);
@@ -329,27 +367,45 @@ impl Handle {
     /// # Errors
     ///
     /// See [`Error`]; nothing is ever changed.
-    pub async fn range(&self, identity: &Identity, range: RangeRequest) -> Result<RangeResponse, Error> {
+    pub async fn range(
+        &self,
+        identity: &Identity,
+        range: RangeRequest,
+    ) -> Result<RangeResponse, Error> {
         range.check()?;
         if !range.serializable {
             self.confirm_reads().await?;
         }
-        self.context().metrics.ranges.fetch_add(1, Ordering::Relaxed);
+        self.context()
+            .metrics
+            .ranges
+            .fetch_add(1, Ordering::Relaxed);
         let keys = range.range.clone();
         let may_read = |rights: &Rights| rights.may(Right::Read, &keys);
         let permission = ReadPermission::check(self.auth().current(), identity, may_read)?;
         let begun = Instant::now();
         let response = self.read_range(identity, range).await;
         let metrics = &self.context().metrics;
-        let durations = if response.is_ok() { &metrics.ranges_read } else { &metrics.ranges_refused };
+        let durations = if response.is_ok() {
+            &metrics.ranges_read
+        } else {
+            &metrics.ranges_refused
+        };
         durations.observe(begun.elapsed());
         let mut response = response?;
-        response.kvs.iter_mut().for_each(|kv| self.inner.large_values.share_kv(kv));
+        response
+            .kvs
+            .iter_mut()
+            .for_each(|kv| self.inner.large_values.share_kv(kv));
         permission.check_again(&self.auth().current())?;
         Ok(response)
     }
 
-    async fn read_range(&self, identity: &Identity, range: RangeRequest) -> Result<RangeResponse, Error> {
+    async fn read_range(
+        &self,
+        identity: &Identity,
+        range: RangeRequest,
+    ) -> Result<RangeResponse, Error> {
         if !range.range.is_wide() {
             return self.context().reader.range(&range).map_err(Error::from);
         }
@@ -364,14 +420,28 @@ impl Handle {
             // On the heap, so that the futures of all other reads stay small.
             return in_own_task(Box::pin(self.clone().read_large(identity.clone(), range))).await;
         }
-        let bytes_max = if is_root { usize::MAX } else { ANSWER_BYTES_MAX };
-        self.read_aside(identity, move |reader| reader.range_up_to(&range, bytes_max)).await
+        let bytes_max = if is_root {
+            usize::MAX
+        } else {
+            ANSWER_BYTES_MAX
+        };
+        self.read_aside(identity, move |reader| {
+            reader.range_up_to(&range, bytes_max)
+        })
+        .await
     }
 
     /// Reads a range with a large answer when it is the turn of its user.
-    async fn read_large(self, identity: Identity, range: RangeRequest) -> Result<RangeResponse, Error> {
-        let turn =
-            timeout(self.inner.config.request_timeout(), self.inner.large_reads.acquire(identity.tenant())).await;
+    async fn read_large(
+        self,
+        identity: Identity,
+        range: RangeRequest,
+    ) -> Result<RangeResponse, Error> {
+        let turn = timeout(
+            self.inner.config.request_timeout(),
+            self.inner.large_reads.acquire(identity.tenant()),
+        )
+        .await;
         let turn = turn.map_err(|_elapsed| Unavailable::TooManyRequests)??;
         let read = move |reader: &Reader| {
             let _turn = &turn;
@@ -380,7 +450,8 @@ impl Handle {
         self.read_aside(&identity, read).await
     }
 
-    /// Counts memory that a stream or a request keeps for a user, together with the keys that the user follows in a namespace.
+    /// Counts memory that a stream or a request keeps for a user, together with the keys that the
+    /// user follows in a namespace.
     ///
     /// # Errors
     ///
@@ -391,8 +462,13 @@ impl Handle {
         namespace: &[u8],
         bytes: usize,
     ) -> Result<MemoryReservation, Error> {
-        let mut memory = self.inner.followed_keys.reservation(caller.tenant(), &caller.client(), namespace);
-        memory.grow(bytes).map_err(|_exceeded| Error::LimitReached("followed keys"))?;
+        let mut memory =
+            self.inner
+                .followed_keys
+                .reservation(caller.tenant(), &caller.client(), namespace);
+        memory
+            .grow(bytes)
+            .map_err(|_exceeded| Error::LimitReached("followed keys"))?;
         Ok(memory)
     }
 
@@ -420,23 +496,33 @@ impl Handle {
         let command = if self.guards.is_empty() {
             command
         } else {
-            Command::Guarded { guards: self.guards.clone(), command: Box::new(command) }
+            Command::Guarded {
+                guards: self.guards.clone(),
+                command: Box::new(command),
+            }
         };
         self.context().metrics.traffic.count_write();
         self.maintenance().admit_space(&command).await?;
-        // A refusal must not show the size of forbidden data, by its error or by its duration. So the rights to ranges come first.
+        // A refusal must not show the size of forbidden data, by its error or by its duration. So
+        // the rights to ranges come first.
         let mut ranges = request_size::wide_ranges(&command);
         if !ranges.is_empty() {
             self.auth().permit_command(&identity, &command).await?;
         }
-        let (Context { proposer, reader, .. }, is_root) = (self.context(), self.is_root(&identity));
+        let Context {
+            proposer, reader, ..
+        } = self.context();
+        let is_root = self.is_root(&identity);
         let mut keys = recipe.map_or(0, recipes::Command::draft_writes);
         let mut waits_for_store = request_size::scans_garbage(reader, &ranges, is_root);
         if !is_root {
             keys += request_size::unmeasured_work(&command);
             // The state machine scans no forbidden range.
-            let indexed = recipe.into_iter().flat_map(recipes::Command::indexed_ranges);
-            ranges.extend(indexed.filter(|range| self.auth().permit_read(&identity, range).is_ok()));
+            let indexed = recipe
+                .into_iter()
+                .flat_map(recipes::Command::indexed_ranges);
+            ranges
+                .extend(indexed.filter(|range| self.auth().permit_read(&identity, range).is_ok()));
             waits_for_store |= request_size::is_obstructed(reader, &ranges)
                 || request_size::has_much_garbage(reader, &identity)
                 || request_size::overloads_store(reader, &command);
@@ -445,7 +531,10 @@ impl Handle {
         let work = match admitted.map(|size| size.saturating_add_unsigned(keys as u64)) {
             Ok(work) if work < request_size::LONG && !waits_for_store => work,
             // On the heap, so that the futures of all other writes stay small.
-            admitted => return Box::pin(self.propose_large(identity, command, ranges, admitted.err())).await,
+            admitted => {
+                return Box::pin(self.propose_large(identity, command, ranges, admitted.err()))
+                    .await;
+            }
         };
         let places = if is_root {
             None
@@ -461,13 +550,23 @@ impl Handle {
     }
 
     /// Waits until earlier writes of the same user have ended.
-    async fn wait_for_places(&self, of_user: Arc<Semaphore>, places: u32) -> Result<OwnedSemaphorePermit, Unavailable> {
-        let places = timeout(self.inner.config.request_timeout(), of_user.acquire_many_owned(places)).await;
-        Ok(places.map_err(|_elapsed| Unavailable::TooManyRequests)?.expect("the semaphore is never closed"))
+    async fn wait_for_places(
+        &self,
+        of_user: Arc<Semaphore>,
+        places: u32,
+    ) -> Result<OwnedSemaphorePermit, Unavailable> {
+        let places = timeout(
+            self.inner.config.request_timeout(),
+            of_user.acquire_many_owned(places),
+        )
+        .await;
+        Ok(places
+            .map_err(|_elapsed| Unavailable::TooManyRequests)?
+            .expect("the semaphore is never closed"))
     }
 
-    /// Proposes a long command that scans `ranges`, or returns the `refusal` of its size. The rights come first, because the size can be that of
-    /// another client's lease.
+    /// Proposes a long command that scans `ranges`, or returns the `refusal` of its size. The
+    /// rights come first, because the size can be that of another client's lease.
     async fn propose_large(
         &self,
         identity: Identity,
@@ -478,15 +577,24 @@ impl Handle {
         self.auth().permit_command(&identity, &command).await?;
         refusal.map_or(Ok(()), Err)?;
         let ranges = (!self.is_root(&identity)).then_some(ranges);
-        in_own_task(Box::pin(Arc::clone(&self.context().proposer).propose_long(identity, command, ranges))).await
+        in_own_task(Box::pin(
+            Arc::clone(&self.context().proposer).propose_long(identity, command, ranges),
+        ))
+        .await
     }
 
-    /// Waits for the [turn](WokenWrites) of a write that a waiting request makes. Root needs no turn.
+    /// Waits for the [turn](WokenWrites) of a write that a waiting request makes. Root needs no
+    /// turn.
     pub(crate) async fn turn_of_woken(&self, identity: &Identity) -> Option<OwnedSemaphorePermit> {
         if self.is_root(identity) {
             return None;
         }
-        Some(self.inner.woken_writes.turn(identity.tenant(), &self.context().reader).await)
+        Some(
+            self.inner
+                .woken_writes
+                .turn(identity.tenant(), &self.context().reader)
+                .await,
+        )
     }
 
     /// Whether the limits for long requests do not apply to a caller.
@@ -498,10 +606,18 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// [`Error::Invalid`] when it is invalid in every state, before or after its proposal; see [`Error`].
-    pub async fn run<R: Recipe>(&self, identity: Identity, recipe: R) -> Result<(Revision, R::Outcome), Error> {
+    /// [`Error::Invalid`] when it is invalid in every state, before or after its proposal; see
+    /// [`Error`].
+    pub async fn run<R: Recipe>(
+        &self,
+        identity: Identity,
+        recipe: R,
+    ) -> Result<(Revision, R::Outcome), Error> {
         let (revision, outcome) = self.recipe(identity, recipe.into()).await?;
-        Ok((revision, R::outcome(outcome).expect("each recipe has an outcome of its own")))
+        Ok((
+            revision,
+            R::outcome(outcome).expect("each recipe has an outcome of its own"),
+        ))
     }
 
     async fn recipe(
@@ -516,7 +632,10 @@ impl Handle {
             Some(_) | None => command,
         };
         command.check()?;
-        match self.propose_keys(identity, Command::Recipe(command.encode()), Some(&command)).await? {
+        match self
+            .propose_keys(identity, Command::Recipe(command.encode()), Some(&command))
+            .await?
+        {
             (_, Outcome::Recipe(recipes::Outcome::Invalid(invalid))) => Err(invalid.into()),
             (revision, Outcome::Recipe(recipes::Outcome::Idempotent(outcome))) => {
                 idempotency::answer(revision, *outcome)
@@ -533,20 +652,29 @@ impl Handle {
     /// [`Unavailable`] when no quorum confirms it in time.
     pub async fn confirm_reads(&self) -> Result<(), Unavailable> {
         let deadline = Instant::now() + self.inner.config.request_timeout();
-        self.context().consensus.read_index(deadline).await.map_err(|error| {
-            let metrics = &self.context().metrics;
-            let is_late = matches!(error, ReadIndexError::Timeout);
-            let counter = if is_late { &metrics.read_indexes_slow } else { &metrics.read_indexes_failed };
-            counter.fetch_add(1, Ordering::Relaxed);
-            match error {
-                ReadIndexError::NoLeader => Unavailable::NoLeader,
-                ReadIndexError::Timeout => Unavailable::Timeout,
-                ReadIndexError::Stopped => Unavailable::Stopped,
-            }
-        })
+        self.context()
+            .consensus
+            .read_index(deadline)
+            .await
+            .map_err(|error| {
+                let metrics = &self.context().metrics;
+                let is_late = matches!(error, ReadIndexError::Timeout);
+                let counter = if is_late {
+                    &metrics.read_indexes_slow
+                } else {
+                    &metrics.read_indexes_failed
+                };
+                counter.fetch_add(1, Ordering::Relaxed);
+                match error {
+                    ReadIndexError::NoLeader => Unavailable::NoLeader,
+                    ReadIndexError::Timeout => Unavailable::Timeout,
+                    ReadIndexError::Stopped => Unavailable::Stopped,
+                }
+            })
     }
 
-    /// Runs a long read, which delays only other long reads. It may [run twice](UserReads::run). Dropping the future ends it.
+    /// Runs a long read, which delays only other long reads. It may [run twice](UserReads::run).
+    /// Dropping the future ends it.
     pub(crate) async fn read_aside<T: Send + 'static>(
         &self,
         identity: &Identity,
@@ -555,13 +683,21 @@ impl Handle {
         if self.is_root(identity) {
             return self.read_on_thread(identity, read).await;
         }
-        let (handle, identity, read) = (self.clone(), identity.clone(), Arc::new(read));
+        let handle = self.clone();
+        let identity = identity.clone();
+        let read = Arc::new(read);
         in_own_task(Box::pin(async move {
             let attempt = |permit: HeldPermit| {
                 let read = Arc::clone(&read);
-                handle.read_on_thread(&identity, move |reader| read(reader).inspect(|_| drop(permit)))
+                handle.read_on_thread(&identity, move |reader| {
+                    read(reader).inspect(|_| drop(permit))
+                })
             };
-            handle.inner.user_reads.run(identity.tenant(), attempt).await
+            handle
+                .inner
+                .user_reads
+                .run(identity.tenant(), attempt)
+                .await
         }))
         .await
     }
@@ -572,7 +708,8 @@ impl Handle {
         identity: &Identity,
         read: impl FnOnce(&Reader) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, Error> {
-        let (inner, user) = (Arc::clone(&self.inner), identity.tenant().to_owned());
+        let inner = Arc::clone(&self.inner);
+        let user = identity.tenant().to_owned();
         let (reader, _caller) = self.context().reader.for_caller();
         in_own_task(Box::pin(async move {
             let permit = inner.long_reads.acquire(&user).await?;
@@ -581,7 +718,9 @@ impl Handle {
                 read(&reader)
             };
             let answer = inner.context.execution.blocking(read).await;
-            answer.map_err(|_| Unavailable::Stopped)?.map_err(Error::from)
+            answer
+                .map_err(|_| Unavailable::Stopped)?
+                .map_err(Error::from)
         }))
         .await
     }
@@ -590,10 +729,14 @@ impl Handle {
 /// Whether a read-only transaction reads only a few keys, each by its name.
 fn is_short(txn: &TxnRequest) -> bool {
     let compared = txn.compares.iter().map(|compare| &compare.range);
-    let read = txn.success.iter().chain(&txn.failure).filter_map(|op| match op {
-        Op::Range(range) => Some(&range.range),
-        Op::Put(_) | Op::Delete(_) | Op::Txn(_) => None,
-    });
+    let read = txn
+        .success
+        .iter()
+        .chain(&txn.failure)
+        .filter_map(|op| match op {
+            Op::Range(range) => Some(&range.range),
+            Op::Put(_) | Op::Delete(_) | Op::Txn(_) => None,
+        });
     let mut keys = compared.chain(read).enumerate();
     keys.all(|(number, range)| number < KEYS_OF_SHORT_TXN && !range.is_wide())
 }

@@ -18,11 +18,15 @@ impl History for StateHistory {
     }
 
     fn changes(&self, from: Revision, bytes_max: usize) -> Result<Vec<Change>, HistoryError> {
-        self.0.changes(from, bytes_max).map_err(|error| self.history_error(error))
+        self.0
+            .changes(from, bytes_max)
+            .map_err(|error| self.history_error(error))
     }
 
     fn value_at(&self, key: &[u8], revision: Revision) -> Result<Option<KeyValue>, HistoryError> {
-        self.0.get_at(key, revision).map_err(|error| self.history_error(error))
+        self.0
+            .get_at(key, revision)
+            .map_err(|error| self.history_error(error))
     }
 }
 

@@ -1,4 +1,5 @@
-//! Identities. Those of clusters and restored members follow etcd's rules; those of proposals and leases are unique by construction.
+//! Identities. Those of clusters and restored members follow etcd's rules; those of proposals and
+//! leases are unique by construction.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -6,7 +7,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use model::{ClusterId, LeaseId, MemberId};
 use sha1::{Digest, Sha1};
 
-/// Identity of a member that is restored from a backup: from its peer URLs and the cluster's token (etcd's rule). Others are random.
+/// Identity of a member that is restored from a backup: from its peer URLs and the cluster's token
+/// (etcd's rule). Others are random.
 pub(crate) fn member_id(peer_urls: &[String], token: &str) -> MemberId {
     let mut urls = peer_urls.to_vec();
     urls.sort();
@@ -17,13 +19,19 @@ pub(crate) fn member_id(peer_urls: &[String], token: &str) -> MemberId {
 pub(crate) fn cluster_id(members: &[MemberId]) -> ClusterId {
     let mut members = members.to_vec();
     members.sort();
-    let numbers: Vec<u8> = members.iter().flat_map(|member| member.get().to_be_bytes()).collect();
+    let numbers: Vec<u8> = members
+        .iter()
+        .flat_map(|member| member.get().to_be_bytes())
+        .collect();
     ClusterId::new(hash(numbers))
 }
 
 /// The first eight bytes of the SHA-1 hash of `content`, as a number.
 pub(crate) fn hash(content: impl AsRef<[u8]>) -> u64 {
-    Sha1::digest(content).iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte))
+    Sha1::digest(content)
+        .iter()
+        .take(8)
+        .fold(0, |id, byte| id << 8 | u64::from(*byte))
 }
 
 /// Clock that returns milliseconds since 1970. A simulation has its own clock.
@@ -31,14 +39,19 @@ pub type WallClock = std::sync::Arc<dyn Fn() -> u64 + Send + Sync>;
 
 /// Milliseconds since 1970 by the wall clock: for identities and records, never for a decision.
 pub(crate) fn wall_clock_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| {
+            u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+        })
 }
 
-/// Source of unique numbers: a counter that begins at a random number, so that neither another member nor a later process of this one
-/// returns the same.
+/// Source of unique numbers: a counter that begins at a random number, so that neither another
+/// member nor a later process of this one returns the same.
 ///
-/// A member that waits for its proposal takes the next entry with the same number for it. So the numbers of two members must never
-/// overlap. etcd's numbers begin with 16 bits of the member's id, which two members of a cluster can share.
+/// A member that waits for its proposal takes the next entry with the same number for it. So the
+/// numbers of two members must never overlap. etcd's numbers begin with 16 bits of the member's id,
+/// which two members of a cluster can share.
 #[derive(Debug)]
 pub(crate) struct IdSource {
     next: AtomicU64,
@@ -47,10 +60,16 @@ pub(crate) struct IdSource {
 }
 
 impl IdSource {
-    /// Creates the source for a process of `member` that started at `started_ms`. `secret` is random.
+    /// Creates the source for a process of `member` that started at `started_ms`. `secret` is
+    /// random.
     pub(crate) fn new(member: MemberId, started_ms: u64, secret: [u64; 2]) -> Self {
-        let seed = [member.get(), started_ms, secret[0], secret[1]].map(u64::to_le_bytes).concat();
-        Self { next: AtomicU64::new(hash(seed)), secret }
+        let seed = [member.get(), started_ms, secret[0], secret[1]]
+            .map(u64::to_le_bytes)
+            .concat();
+        Self {
+            next: AtomicU64::new(hash(seed)),
+            secret,
+        }
     }
 
     /// Returns the id of the next proposal.
@@ -58,10 +77,13 @@ impl IdSource {
         self.next.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Returns the id of the next lease. It cannot be guessed. It is positive and has 16 hexadecimal digits, as every client expects.
+    /// Returns the id of the next lease. It cannot be guessed. It is positive and has 16
+    /// hexadecimal digits, as every client expects.
     pub(crate) fn lease(&self) -> LeaseId {
         loop {
-            let number = [self.secret[0], self.secret[1], self.proposal()].map(u64::to_le_bytes).concat();
+            let number = [self.secret[0], self.secret[1], self.proposal()]
+                .map(u64::to_le_bytes)
+                .concat();
             let chance = hash(number);
             let id = (((chance >> 60) % 7 + 1) << 60) | (chance & (u64::MAX >> 4));
             let lease = LeaseId::new(i64::try_from(id).expect("the sign bit is clear"));
@@ -80,7 +102,10 @@ mod tests {
     fn ids_of_the_default_member_are_etcds() {
         let member = member_id(&["http://localhost:2380".to_owned()], "etcd-cluster");
         assert_eq!(format!("{:x}", member.get()), "8e9e05c52164694d");
-        assert_eq!(format!("{:x}", cluster_id(&[member]).get()), "cdf818194e3a8c32");
+        assert_eq!(
+            format!("{:x}", cluster_id(&[member]).get()),
+            "cdf818194e3a8c32"
+        );
     }
 
     #[test]
@@ -88,7 +113,10 @@ mod tests {
         let first = IdSource::new(MemberId::new(1), 1_000, [0; 2]);
         let later = IdSource::new(MemberId::new(1), 1_001, [0; 2]);
         let other = IdSource::new(MemberId::new(0x1_0001), 1_000, [0; 2]);
-        let mut ids: Vec<u64> = [first, later, other].iter().flat_map(|s| (0..256).map(|_| s.proposal())).collect();
+        let mut ids: Vec<u64> = [first, later, other]
+            .iter()
+            .flat_map(|s| (0..256).map(|_| s.proposal()))
+            .collect();
         ids.sort_unstable();
         ids.dedup();
         assert_eq!(ids.len(), 3 * 256);
@@ -100,9 +128,13 @@ mod tests {
             let source = IdSource::new(MemberId::new(u64::MAX), u64::MAX, secret);
             (0..1000).map(|_| source.lease()).collect::<Vec<_>>()
         };
-        let (ours, others) = (leases([7, 7]), leases([7, 8]));
+        let ours = leases([7, 7]);
+        let others = leases([7, 8]);
         assert!(ours.iter().all(|lease| lease.get() >> 60 >= 1), "{ours:?}");
-        assert!(ours.iter().all(|lease| !others.contains(lease)), "another secret gives other leases");
+        assert!(
+            ours.iter().all(|lease| !others.contains(lease)),
+            "another secret gives other leases"
+        );
         assert!(!ours.is_sorted());
     }
 }

@@ -1,4 +1,5 @@
-//! Bounded inbox for facts from the apply worker. The worker never waits: if the inbox is full, the receiver gets [`Fact::Missed`].
+//! Bounded inbox for facts from the apply worker. The worker never waits: if the inbox is full, the
+//! receiver gets [`Fact::Missed`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -36,8 +37,8 @@ pub(crate) struct FactReceiver {
 pub(crate) enum Fact {
     /// The next batch.
     Applied(Arc<AppliedBatch>),
-    /// Batches were missed. Read the state, then pass its index to [`FactReceiver::known`]. Otherwise older batches in the queue could
-    /// restore deleted items.
+    /// Batches were missed. Read the state, then pass its index to [`FactReceiver::known`].
+    /// Otherwise older batches in the queue could restore deleted items.
     Missed,
 }
 
@@ -45,7 +46,17 @@ pub(crate) enum Fact {
 pub(crate) fn facts() -> (FactSender, FactReceiver) {
     let (sender, receiver) = mpsc::channel(BATCHES_MAX);
     let missed = Arc::<Missed>::default();
-    (FactSender { batches: sender, missed: missed.clone() }, FactReceiver { batches: receiver, missed, known: None })
+    (
+        FactSender {
+            batches: sender,
+            missed: missed.clone(),
+        },
+        FactReceiver {
+            batches: receiver,
+            missed,
+            known: None,
+        },
+    )
 }
 
 impl FactSender {
@@ -100,7 +111,8 @@ impl FactReceiver {
         None
     }
 
-    /// Whether batches were missed. It then empties the inbox. A full inbox would miss the next batch while the receiver reads the state.
+    /// Whether batches were missed. It then empties the inbox. A full inbox would miss the next
+    /// batch while the receiver reads the state.
     fn take_missed(&mut self) -> bool {
         if !self.missed.flag.load(Ordering::Acquire) {
             return false;
@@ -111,7 +123,8 @@ impl FactReceiver {
         self.missed.flag.swap(false, Ordering::AcqRel)
     }
 
-    /// Skips the batches up to `index`, because the receiver has read the state as of that index or later.
+    /// Skips the batches up to `index`, because the receiver has read the state as of that index or
+    /// later.
     pub(crate) fn known(&mut self, index: Option<LogIndex>) {
         self.known = self.known.max(index);
     }
@@ -125,7 +138,10 @@ mod tests {
 
     fn batch(index: u64) -> Arc<AppliedBatch> {
         Arc::new(AppliedBatch {
-            applied: LogId { index: LogIndex::new(index), ..LogId::default() },
+            applied: LogId {
+                index: LogIndex::new(index),
+                ..LogId::default()
+            },
             revision: Revision::FIRST,
             compact_revision: Revision::ZERO,
             changes: vec![],
@@ -143,7 +159,9 @@ mod tests {
         assert!(matches!(receiver.recv().await, Some(Fact::Missed)));
         // This batch arrives while the receiver reads the state.
         sender.send(&batch(8));
-        assert!(matches!(receiver.recv().await, Some(Fact::Applied(next)) if next.applied.index == LogIndex::new(8)));
+        assert!(
+            matches!(receiver.recv().await, Some(Fact::Applied(next)) if next.applied.index == LogIndex::new(8))
+        );
         drop(sender);
         assert!(receiver.recv().await.is_none());
     }
@@ -163,9 +181,13 @@ mod tests {
         }
         receiver.known(Some(LogIndex::new(3)));
         receiver.known(Some(LogIndex::new(2)));
-        let Some(Fact::Applied(next)) = receiver.recv().await else { panic!("a batch") };
+        let Some(Fact::Applied(next)) = receiver.recv().await else {
+            panic!("a batch")
+        };
         assert_eq!(next.applied.index, LogIndex::new(4));
-        let Some(Fact::Applied(next)) = receiver.try_recv() else { panic!("a batch") };
+        let Some(Fact::Applied(next)) = receiver.try_recv() else {
+            panic!("a batch")
+        };
         assert_eq!(next.applied.index, LogIndex::new(5));
         assert!(receiver.try_recv().is_none());
     }

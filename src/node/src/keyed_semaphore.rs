@@ -1,4 +1,5 @@
-//! A semaphore for each key, such as the long reads of each user. Memory is bounded by the keys whose permits are in use or waited for.
+//! A semaphore for each key, such as the long reads of each user. Memory is bounded by the keys
+//! whose permits are in use or waited for.
 
 use std::sync::Arc;
 
@@ -17,12 +18,16 @@ impl KeyedSemaphore {
     /// Creates a semaphore with `places` permits for each key.
     #[must_use]
     pub fn new(places: usize) -> Self {
-        Self { places, known: WeakMap::default() }
+        Self {
+            places,
+            known: WeakMap::default(),
+        }
     }
 
     /// Returns the semaphore of a key.
     #[must_use]
     pub fn of(&self, key: &[u8]) -> Arc<Semaphore> {
-        self.known.get_or_create(key, || Arc::new(Semaphore::new(self.places)))
+        self.known
+            .get_or_create(key, || Arc::new(Semaphore::new(self.places)))
     }
 }

@@ -1,10 +1,12 @@
 //! One running member of a cluster.
 //!
-//! Adds clocks and tasks to the replicated state, the watchers and consensus, and offers the [`Handle`] through which the API uses them. All
-//! clocks of the project are here or above. A decision that depends on a clock becomes a proposal; applying it repeats the decision without a
+//! Adds clocks and tasks to the replicated state, the watchers and consensus, and offers the
+//! [`Handle`] through which the API uses them. All clocks of the project are here or above. A
+//! decision that depends on a clock becomes a proposal; applying it repeats the decision without a
 //! clock.
 //!
-//! Leaves to others: agreement (`consensus`), the meaning of commands (`state`, `recipes`), wire formats and HTTP (`api`).
+//! Leaves to others: agreement (`consensus`), the meaning of commands (`state`, `recipes`), wire
+//! formats and HTTP (`api`).
 
 mod apply_fanout;
 mod auth;
@@ -56,10 +58,13 @@ pub use claims::claimable::Claimable;
 pub use claims::contender_limit::LINE_KEYS_MAX;
 pub use claims::session_feed::{SessionChange, SessionFact, SessionFeed};
 pub use cluster_health::{ClusterHealth, MemberHealth};
-pub use config::{AutoCompaction, ClusterState, Config, InitialCluster, PeerListen, PeerTls, QUOTA_BYTES, Upkeep};
+pub use config::{
+    AutoCompaction, ClusterState, Config, InitialCluster, PeerListen, PeerTls, QUOTA_BYTES, Upkeep,
+};
 pub use consensus::{
-    CATCH_UP_ENTRIES, DiskSpace, LeaseLife, Member, MemberChange, MembersError, PeerMetrics, RaftMetrics, Report,
-    Serve, TransferError, TransferMetrics, VotingRole, WaitingMember, beside_other_tasks, in_own_task, output_of,
+    CATCH_UP_ENTRIES, DiskSpace, LeaseLife, Member, MemberChange, MembersError, PeerMetrics,
+    RaftMetrics, Report, Serve, TransferError, TransferMetrics, VotingRole, WaitingMember,
+    beside_other_tasks, in_own_task, output_of,
 };
 pub use coordination::client_wait::{noting_waits, wait_for_clients, waited};
 pub use coordination::cron::{Cron, CronError};
@@ -86,12 +91,13 @@ pub use permission_watch::PermissionWatch;
 pub use range_stream::{RangeEnd, RangePart, RangeStream};
 pub use state::{DataSize, LeaseInfo, Outcome, RevisionBump, Tenant};
 pub use sub_handles::{
-    AccessControl, Barriers, Cluster, Elections, Leases, Locks, Maintenance, Namespaces, Queues, Sessions,
+    AccessControl, Barriers, Cluster, Elections, Leases, Locks, Maintenance, Namespaces, Queues,
+    Sessions,
 };
 pub use traffic::{ClusterStep, ClusterTraffic, TRAFFIC_STEP, Traffic};
 pub use transport::{bind_unix, unix_path};
 pub use watch::{
-    Counters as WatchCounters, Filters, ReaderId, Refusal, Selection, WatchEvents, WatchMessage, WatchRequest,
-    WatchStream,
+    Counters as WatchCounters, Filters, ReaderId, Refusal, Selection, WatchEvents, WatchMessage,
+    WatchRequest, WatchStream,
 };
 pub use weak_map::WeakMap;

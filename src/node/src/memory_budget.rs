@@ -1,7 +1,7 @@
 //! Limit on the memory of one client, shared by all its requests and streams.
 //!
-//! A client below its limit may reserve any amount once, because a single answer can be large. Above the limit, further reservations fail
-//! until the client has released memory.
+//! A client below its limit may reserve any amount once, because a single answer can be large.
+//! Above the limit, further reservations fail until the client has released memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +13,8 @@ use thiserror::Error;
 pub struct MemoryBudget {
     used: Arc<AtomicUsize>,
     bytes_max: usize,
-    /// While the client uses less memory than this, it may exceed the limit of `total`, but not the limits above that one.
+    /// While the client uses less memory than this, it may exceed the limit of `total`, but not the
+    /// limits above that one.
     guaranteed_bytes: usize,
     /// A limit that this client shares with others.
     total: Option<Arc<MemoryBudget>>,
@@ -35,25 +36,40 @@ impl MemoryBudget {
     /// Creates a budget. A client can reserve more memory while it has at most `bytes_max` bytes.
     #[must_use]
     pub fn new(bytes_max: usize) -> Self {
-        Self { used: Arc::default(), bytes_max, guaranteed_bytes: 0, total: None }
+        Self {
+            used: Arc::default(),
+            bytes_max,
+            guaranteed_bytes: 0,
+            total: None,
+        }
     }
 
     /// Lets the reservations also count in `total`, which several clients share.
     #[must_use]
     pub fn within(self, total: &Self) -> Self {
-        Self { total: Some(Arc::new(total.clone())), ..self }
+        Self {
+            total: Some(Arc::new(total.clone())),
+            ..self
+        }
     }
 
-    /// Creates the budget of one of the clients that share this one. The others cannot take its first `guaranteed_bytes`.
+    /// Creates the budget of one of the clients that share this one. The others cannot take its
+    /// first `guaranteed_bytes`.
     pub(crate) fn share(&self, guaranteed_bytes: usize) -> Self {
-        Self { guaranteed_bytes, ..Self::new(usize::MAX).within(self) }
+        Self {
+            guaranteed_bytes,
+            ..Self::new(usize::MAX).within(self)
+        }
     }
 
-    /// Counts bytes. Returns whether all limits had room before. The limit of this budget does not apply if the bytes are guaranteed.
+    /// Counts bytes. Returns whether all limits had room before. The limit of this budget does not
+    /// apply if the bytes are guaranteed.
     fn add(&self, bytes: usize, is_guaranteed: bool) -> bool {
         let before = self.used.fetch_add(bytes, Ordering::Relaxed);
-        let total_had_room =
-            self.total.as_ref().is_none_or(|total| total.add(bytes, before + bytes < self.guaranteed_bytes));
+        let total_had_room = self
+            .total
+            .as_ref()
+            .is_none_or(|total| total.add(bytes, before + bytes < self.guaranteed_bytes));
         total_had_room && (is_guaranteed || before <= self.bytes_max)
     }
 
@@ -65,7 +81,10 @@ impl MemoryBudget {
     /// Returns an empty reservation.
     #[must_use]
     pub fn reservation(&self) -> MemoryReservation {
-        MemoryReservation { budget: self.clone(), bytes: 0 }
+        MemoryReservation {
+            budget: self.clone(),
+            bytes: 0,
+        }
     }
 
     /// Whether a reservation exists.
@@ -89,7 +108,11 @@ impl MemoryReservation {
     /// [`Exceeded`]: the client was above its limit before.
     pub fn grow(&mut self, bytes: usize) -> Result<(), Exceeded> {
         self.bytes += bytes;
-        if self.budget.add(bytes, false) { Ok(()) } else { Err(Exceeded) }
+        if self.budget.add(bytes, false) {
+            Ok(())
+        } else {
+            Err(Exceeded)
+        }
     }
 
     /// Releases bytes.
@@ -113,9 +136,14 @@ mod tests {
     #[test]
     fn a_client_with_too_much_gets_nothing_more_until_it_gives_some_back() {
         let budget = MemoryBudget::new(10);
-        let (mut one, mut other) = (budget.reservation(), budget.reservation());
+        let mut one = budget.reservation();
+        let mut other = budget.reservation();
         assert_eq!(one.grow(10), Ok(()));
-        assert_eq!(other.grow(1000), Ok(()), "one thing can be as large as it is");
+        assert_eq!(
+            other.grow(1000),
+            Ok(()),
+            "one thing can be as large as it is"
+        );
         assert_eq!(one.grow(1), Err(Exceeded));
         drop(other);
         one.shrink(1);

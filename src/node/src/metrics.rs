@@ -11,8 +11,9 @@ use recipes::config::RolloutState;
 use crate::ids::wall_clock_ms;
 use crate::traffic::Traffic;
 
-/// Metrics of one member, shared by its tasks. Only this crate changes them. Each number is exact, but they are not all read at the same moment.
-/// Bounds of durations are those of etcd, if it has them.
+/// Metrics of one member, shared by its tasks. Only this crate changes them. Each number is exact,
+/// but they are not all read at the same moment. Bounds of durations are those of etcd, if it has
+/// them.
 #[derive(Debug)]
 pub struct Metrics {
     /// Number of changes of the leader.
@@ -67,14 +68,16 @@ pub struct Metrics {
     pub whole_hashes: Durations<15>,
     /// Compact revision of the last batch; negative before the first batch.
     compact_revision: AtomicI64,
-    /// Time at which the last compaction since the start was applied, in milliseconds since 1970; zero if there was
-    /// none.
+    /// Time at which the last compaction since the start was applied, in milliseconds since 1970;
+    /// zero if there was none.
     pub compacted_at_ms: AtomicU64,
-    /// Claims and candidacies that wait, as long as a client of this member follows them. Counted once a second.
+    /// Claims and candidacies that wait, as long as a client of this member follows them. Counted
+    /// once a second.
     pub claims_waiting: AtomicU64,
     /// Waiting times of the claims that were granted.
     pub claim_waits: Durations<16>,
-    /// Number of times that a rollout of the cluster has reached each state, in the order of [`RolloutState::ALL`].
+    /// Number of times that a rollout of the cluster has reached each state, in the order of
+    /// [`RolloutState::ALL`].
     pub rollouts: [AtomicU64; RolloutState::ALL.len()],
     /// TTLs of granted leases.
     pub lease_ttls: Durations<24>,
@@ -121,8 +124,12 @@ impl Default for Metrics {
 impl Metrics {
     /// Counts what a batch changed.
     pub(crate) fn applied(&self, batch: &AppliedBatch) {
-        let count = |counter: &AtomicU64, things: usize| counter.fetch_add(things as u64, Ordering::Relaxed);
-        let (mut puts, mut put_bytes, mut deletes) = (0, 0, 0);
+        let count = |counter: &AtomicU64, things: usize| {
+            counter.fetch_add(things as u64, Ordering::Relaxed)
+        };
+        let mut puts = 0;
+        let mut put_bytes = 0;
+        let mut deletes = 0;
         // In one pass, because a single delete can have a million events.
         for event in batch.changes.iter().flat_map(|change| change.events.iter()) {
             match event.kind {
@@ -140,14 +147,18 @@ impl Metrics {
         count(&self.put_bytes, put_bytes);
         count(&self.deletes, deletes);
         let compact_revision = batch.compact_revision.get();
-        let before = self.compact_revision.swap(compact_revision, Ordering::Relaxed);
+        let before = self
+            .compact_revision
+            .swap(compact_revision, Ordering::Relaxed);
         if (0..compact_revision).contains(&before) {
-            self.compacted_at_ms.store(wall_clock_ms(), Ordering::Relaxed);
+            self.compacted_at_ms
+                .store(wall_clock_ms(), Ordering::Relaxed);
         }
         for change in &batch.leases {
             match change {
                 LeaseChange::Granted { ttl, .. } => {
-                    self.lease_ttls.observe(Duration::from_secs(ttl.unsigned_abs()));
+                    self.lease_ttls
+                        .observe(Duration::from_secs(ttl.unsigned_abs()));
                     count(&self.leases_granted, 1)
                 }
                 LeaseChange::Revoked { .. } => count(&self.leases_revoked, 1),

@@ -1,7 +1,8 @@
 //! Checks of a client's rights during a wait or a stream. Users and roles can change meanwhile.
 //!
-//! The log checks the commands of a client, but neither the end of a wait nor the content of a stream. So waits and streams check the rights again
-//! after each change of users and roles, and once more before the client gets its answer.
+//! The log checks the commands of a client, but neither the end of a wait nor the content of a
+//! stream. So waits and streams check the rights again after each change of users and roles, and
+//! once more before the client gets its answer.
 
 use std::time::Duration;
 
@@ -28,7 +29,12 @@ impl AccessControl<'_> {
     #[must_use]
     pub fn watch_permission(self, identity: &Identity) -> PermissionWatch {
         let changes = self.changes();
-        PermissionWatch { handle: self.handle.clone(), identity: identity.clone(), changes, last: None }
+        PermissionWatch {
+            handle: self.handle.clone(),
+            identity: identity.clone(),
+            changes,
+            last: None,
+        }
     }
 
     /// Follows [`Self::revision`].
@@ -45,13 +51,18 @@ impl PermissionWatch {
         &self.identity
     }
 
-    /// Refuses the client if it lacks the rights that `needed` checks. `needed` must be the same each time, because it runs only after a change.
+    /// Refuses the client if it lacks the rights that `needed` checks. `needed` must be the same
+    /// each time, because it runs only after a change.
     ///
     /// # Errors
     ///
-    /// [`Rejection::PermissionDenied`]; [`Rejection::InvalidAuthToken`] after the access token has expired or the user got another password;
-    /// [`Rejection::UserNameEmpty`] if authentication was off when the client sent its request.
-    pub fn check(&mut self, needed: impl Fn(&Rights) -> Result<(), Rejection>) -> Result<(), Rejection> {
+    /// [`Rejection::PermissionDenied`]; [`Rejection::InvalidAuthToken`] after the access token has
+    /// expired or the user got another password; [`Rejection::UserNameEmpty`] if authentication was
+    /// off when the client sent its request.
+    pub fn check(
+        &mut self,
+        needed: impl Fn(&Rights) -> Result<(), Rejection>,
+    ) -> Result<(), Rejection> {
         if self.handle.auth().has_expired(&self.identity) {
             return Err(Rejection::InvalidAuthToken);
         }
@@ -61,7 +72,12 @@ impl PermissionWatch {
         {
             return outcome;
         }
-        let outcome = self.handle.auth().current().present_rights(&self.identity).and_then(needed);
+        let outcome = self
+            .handle
+            .auth()
+            .current()
+            .present_rights(&self.identity)
+            .and_then(needed);
         self.last = Some((now, outcome));
         outcome
     }
@@ -69,10 +85,13 @@ impl PermissionWatch {
     /// Time until the client's access token expires.
     fn time_left(&self) -> Option<Duration> {
         let expires_at_ms = self.identity.grant.as_ref()?.expires_at_ms()?;
-        Some(Duration::from_millis(expires_at_ms.saturating_sub(self.handle.wall_clock_ms())))
+        Some(Duration::from_millis(
+            expires_at_ms.saturating_sub(self.handle.wall_clock_ms()),
+        ))
     }
 
-    /// Waits until the client lacks the rights that `needed` checks. Returns the reason of the refusal.
+    /// Waits until the client lacks the rights that `needed` checks. Returns the reason of the
+    /// refusal.
     ///
     /// # Cancel safety
     ///
@@ -99,7 +118,8 @@ impl PermissionWatch {
     ///
     /// # Errors
     ///
-    /// As [`Self::check`]: at once when a change takes a right, and also if that happens at the moment at which the wait ends.
+    /// As [`Self::check`]: at once when a change takes a right, and also if that happens at the
+    /// moment at which the wait ends.
     pub async fn during<T>(
         &mut self,
         needed: impl Fn(&Rights) -> Result<(), Rejection>,

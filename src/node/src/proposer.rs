@@ -40,9 +40,21 @@ impl Proposer {
         clock: WallClock,
         metrics: Arc<Metrics>,
     ) -> Self {
-        let (request_bytes_max, request_timeout) = (config.request_bytes_max, config.request_timeout());
-        let (long_writes, merge_wanted) = (LongRequests::writes(), Notify::new());
-        Self { consensus, reader, ids, clock, metrics, long_writes, merge_wanted, request_bytes_max, request_timeout }
+        let request_bytes_max = config.request_bytes_max;
+        let request_timeout = config.request_timeout();
+        let long_writes = LongRequests::writes();
+        let merge_wanted = Notify::new();
+        Self {
+            consensus,
+            reader,
+            ids,
+            clock,
+            metrics,
+            long_writes,
+            merge_wanted,
+            request_bytes_max,
+            request_timeout,
+        }
     }
 
     pub(crate) fn ids(&self) -> &IdSource {
@@ -54,14 +66,19 @@ impl Proposer {
         (self.clock)()
     }
 
-    /// Proposes a decision that this member made by its own clocks as the leader in `term`, on behalf of the cluster. The proposal
-    /// goes to this member's own log while that term lasts, and never to another leader. Returns its log index and the outcome.
-    /// The caller paces its long commands.
+    /// Proposes a decision that this member made by its own clocks as the leader in `term`, on
+    /// behalf of the cluster. The proposal goes to this member's own log while that term lasts, and
+    /// never to another leader. Returns its log index and the outcome. The caller paces its long
+    /// commands.
     ///
     /// # Errors
     ///
     /// As [`Proposer::propose`]; [`Unavailable::NoLeader`] when the term is over.
-    pub(crate) async fn propose_as_leader(&self, term: Term, command: Command) -> Result<(LogIndex, Outcome), Error> {
+    pub(crate) async fn propose_as_leader(
+        &self,
+        term: Term,
+        command: Command,
+    ) -> Result<(LogIndex, Outcome), Error> {
         self.propose_in_term(term, command, true).await
     }
 
@@ -75,37 +92,50 @@ impl Proposer {
         let (payload, deadline, _) = self.prepare(Identity::cluster(), command, has_turn)?;
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("expiry by a follower") {
-            let committed = self.pending().end(self.consensus.propose(payload, deadline).await)?;
+            let committed = self
+                .pending()
+                .end(self.consensus.propose(payload, deadline).await)?;
             return Ok((committed.log_id.index, committed.reply.result?));
         }
-        let committed = self.pending().end(self.consensus.propose_as_leader(term, payload, deadline).await)?;
+        let committed = self.pending().end(
+            self.consensus
+                .propose_as_leader(term, payload, deadline)
+                .await,
+        )?;
         Ok((committed.log_id.index, committed.reply.result?))
     }
 
-    /// Proposes a command on behalf of the cluster, after the caller has checked the rights of the client. Returns its log index, and
-    /// the revision for the header of the answer.
+    /// Proposes a command on behalf of the cluster, after the caller has checked the rights of the
+    /// client. Returns its log index, and the revision for the header of the answer.
     ///
     /// # Errors
     ///
     /// As [`Proposer::propose`].
-    pub(crate) async fn propose_as_cluster(&self, command: Command) -> Result<(LogIndex, Revision), Error> {
+    pub(crate) async fn propose_as_cluster(
+        &self,
+        command: Command,
+    ) -> Result<(LogIndex, Revision), Error> {
         let (payload, deadline, _) = self.prepare(Identity::cluster(), command, false)?;
-        let committed = self.pending().end(self.consensus.propose(payload, deadline).await)?;
+        let committed = self
+            .pending()
+            .end(self.consensus.propose(payload, deadline).await)?;
         committed.reply.result?;
         Ok((committed.log_id.index, committed.reply.revision))
     }
 
-    /// Proposes `command` and waits until it is applied here. Returns the revision for the header of the answer, and the outcome.
-    /// If the command needs a turn, this method proposes it again as a long write.
+    /// Proposes `command` and waits until it is applied here. Returns the revision for the header
+    /// of the answer, and the outcome. If the command needs a turn, this method proposes it again
+    /// as a long write.
     ///
     /// # Errors
     ///
-    /// A rejection means that nothing happened. For other errors, [`Unavailable::outcome_unknown`] returns whether the command may be
-    /// applied.
+    /// A rejection means that nothing happened. For other errors, [`Unavailable::outcome_unknown`]
+    /// returns whether the command may be applied.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future does not withdraw the proposal: it may still be committed. So it keeps the `places` of its user.
+    /// Dropping the future does not withdraw the proposal: it may still be committed. So it keeps
+    /// the `places` of its user.
     pub(crate) async fn propose(
         self: &Arc<Self>,
         identity: Identity,
@@ -114,14 +144,22 @@ impl Proposer {
     ) -> Result<(Revision, Outcome), Error> {
         let (payload, deadline, identity) = self.prepare(identity, command, false)?;
         let places = places.map(Arc::new);
-        match self.commit(payload.clone(), deadline, places.as_ref()).await {
+        match self
+            .commit(payload.clone(), deadline, places.as_ref())
+            .await
+        {
             Err(Error::Rejected(Rejection::NeedsTurn)) => {}
             answer => return answer,
         }
-        let command = Proposal::decode(payload).expect("the state machine has decoded it").command;
+        let command = Proposal::decode(payload)
+            .expect("the state machine has decoded it")
+            .command;
         // Only root has no places.
         let ranges = places.is_some().then(Vec::new);
-        in_own_task(Box::pin(Arc::clone(self).propose_long(identity, command, ranges))).await
+        in_own_task(Box::pin(
+            Arc::clone(self).propose_long(identity, command, ranges),
+        ))
+        .await
     }
 
     async fn commit(
@@ -130,16 +168,22 @@ impl Proposer {
         deadline: Instant,
         places: Option<&Arc<OwnedSemaphorePermit>>,
     ) -> Result<(Revision, Outcome), Error> {
-        let committed = self.pending().end(self.consensus.propose_with_permit(payload, deadline, places).await)?;
+        let committed = self.pending().end(
+            self.consensus
+                .propose_with_permit(payload, deadline, places)
+                .await,
+        )?;
         Ok((committed.reply.revision, committed.reply.result?))
     }
 
-    /// Proposes a long write when it is the turn of its user, and when the store is ready for a scan of `ranges`, if given. It waits for a
-    /// shared permit, so it needs [its own task](consensus::in_own_task).
+    /// Proposes a long write when it is the turn of its user, and when the store is ready for a
+    /// scan of `ranges`, if given. It waits for a shared permit, so it needs [its own
+    /// task](consensus::in_own_task).
     ///
     /// # Errors
     ///
-    /// As [`Proposer::propose`]; [`Unavailable::TooManyRequests`] if the turn does not come in time.
+    /// As [`Proposer::propose`]; [`Unavailable::TooManyRequests`] if the turn does not come in
+    /// time.
     pub(crate) async fn propose_long(
         self: Arc<Self>,
         identity: Identity,
@@ -152,12 +196,17 @@ impl Proposer {
                     wait_for_merge(&self.reader, &identity, ranges, &self.merge_wanted).await;
                 }
             };
-            let turn = self.long_writes.acquire_after(identity.tenant(), merged()).await;
+            let turn = self
+                .long_writes
+                .acquire_after(identity.tenant(), merged())
+                .await;
             // Another user can have deleted keys of the same ranges meanwhile.
             merged().await;
             turn
         };
-        let turn = timeout(self.request_timeout, turn).await.map_err(|_elapsed| Unavailable::TooManyRequests)??;
+        let turn = timeout(self.request_timeout, turn)
+            .await
+            .map_err(|_elapsed| Unavailable::TooManyRequests)??;
         // The command continues after its client has hung up, and keeps its permit until the end.
         let proposed = tokio::spawn(async move {
             let _turn = turn;
@@ -167,24 +216,36 @@ impl Proposer {
         proposed.await.unwrap_or(Err(Unavailable::Stopped.into()))
     }
 
-    /// Encodes a proposal. Returns its bytes, its deadline, and the identity, whose tenant is not in the bytes.
+    /// Encodes a proposal. Returns its bytes, its deadline, and the identity, whose tenant is not
+    /// in the bytes.
     fn prepare(
         &self,
         identity: Identity,
         command: Command,
         has_turn: bool,
     ) -> Result<(Bytes, Instant, Identity), Error> {
-        let proposal =
-            Proposal { id: self.ids.proposal(), proposed_at_ms: (self.clock)(), identity, command, has_turn };
+        let proposal = Proposal {
+            id: self.ids.proposal(),
+            proposed_at_ms: (self.clock)(),
+            identity,
+            command,
+            has_turn,
+        };
         let payload = proposal.encode();
         if payload.len() > self.request_bytes_max {
             return Err(Rejection::RequestTooLarge.into());
         }
-        Ok((payload, Instant::now() + self.request_timeout, proposal.identity))
+        Ok((
+            payload,
+            Instant::now() + self.request_timeout,
+            proposal.identity,
+        ))
     }
 
     fn pending(&self) -> Pending<'_> {
-        self.metrics.proposals_pending.fetch_add(1, Ordering::Relaxed);
+        self.metrics
+            .proposals_pending
+            .fetch_add(1, Ordering::Relaxed);
         Pending(&self.metrics)
     }
 }

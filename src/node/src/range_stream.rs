@@ -8,7 +8,8 @@ use state::{Page, PageBounds};
 use crate::error::Error;
 use crate::handle::{Handle, KEYS_AT_ONCE};
 
-/// Number of keys in the first part (etcd's figure): a client that needs few keys gets them at once.
+/// Number of keys in the first part (etcd's figure): a client that needs few keys gets them at
+/// once.
 const FIRST_PART_KEYS: usize = 10;
 
 /// Stream of the parts of a range.
@@ -47,8 +48,9 @@ pub struct RangeEnd {
 }
 
 impl Handle {
-    /// Begins to read a range in parts, in the order of the keys. The requested order and the bounds of revisions are ignored. The
-    /// parts are of one revision, the one asked for or that of the first part. A part holds about `part_bytes` bytes.
+    /// Begins to read a range in parts, in the order of the keys. The requested order and the
+    /// bounds of revisions are ignored. The parts are of one revision, the one asked for or that of
+    /// the first part. A part holds about `part_bytes` bytes.
     ///
     /// # Errors
     ///
@@ -63,7 +65,10 @@ impl Handle {
         if !request.serializable {
             self.confirm_reads().await?;
         }
-        self.context().metrics.ranges.fetch_add(1, Ordering::Relaxed);
+        self.context()
+            .metrics
+            .ranges
+            .fetch_add(1, Ordering::Relaxed);
         self.auth().permit_read(&identity, &request.range)?;
         Ok(RangeStream {
             handle: self.clone(),
@@ -83,15 +88,20 @@ impl RangeStream {
     ///
     /// # Errors
     ///
-    /// As [`Handle::range`]; [`model::Rejection::Compacted`] also in between, when the revision is compacted away. No part follows an
-    /// error.
+    /// As [`Handle::range`]; [`model::Rejection::Compacted`] also in between, when the revision is
+    /// compacted away. No part follows an error.
     pub async fn next(&mut self) -> Result<Option<RangePart>, Error> {
-        let Some(rest) = self.rest.take() else { return Ok(None) };
+        let Some(rest) = self.rest.take() else {
+            return Ok(None);
+        };
         // A client can read slowly, and lose its rights meanwhile.
         self.handle.auth().permit_read(&self.identity, &rest)?;
         if self.request.count_only {
             let count = self.count(rest, self.request.revision).await?;
-            return Ok(Some(RangePart { kvs: Vec::new(), end: Some(count) }));
+            return Ok(Some(RangePart {
+                kvs: Vec::new(),
+                end: Some(count),
+            }));
         }
         let page = self.read(rest).await?;
         if self.sent == 0 {
@@ -101,10 +111,20 @@ impl RangeStream {
         self.sent += i64::try_from(page.kvs.len()).unwrap_or(i64::MAX);
         self.adapt(page.bytes);
         let end = match page.next {
-            None => Some(RangeEnd { revision: self.revision, more: false, count: self.sent }),
+            None => Some(RangeEnd {
+                revision: self.revision,
+                more: false,
+                count: self.sent,
+            }),
             Some(key) if self.request.limit > 0 && self.sent >= self.request.limit => {
-                let unsent = self.count(self.request.range.rest_from(key), page.at).await?;
-                Some(RangeEnd { revision: self.revision, more: true, count: self.sent + unsent.count })
+                let unsent = self
+                    .count(self.request.range.rest_from(key), page.at)
+                    .await?;
+                Some(RangeEnd {
+                    revision: self.revision,
+                    more: true,
+                    count: self.sent + unsent.count,
+                })
             }
             Some(key) => {
                 self.rest = Some(self.request.range.rest_from(key));
@@ -120,18 +140,27 @@ impl RangeStream {
             _ => usize::MAX,
         };
         let keys_max = self.keys_max.min(wanted);
-        let bounds = PageBounds { keys_max, bytes_max: self.bytes_max, keys_only: self.request.keys_only };
+        let bounds = PageBounds {
+            keys_max,
+            bytes_max: self.bytes_max,
+            keys_only: self.request.keys_only,
+        };
         let asked = self.request.revision;
         // Even if only keys were requested, their values are read, and these can be long.
         let reader = &self.handle.context().reader;
-        if keys_max <= KEYS_AT_ONCE && !self.request.keys_only && reader.skips_little(&rest, asked) {
+        if keys_max <= KEYS_AT_ONCE && !self.request.keys_only && reader.skips_little(&rest, asked)
+        {
             return Ok(reader.page(&rest, asked, bounds)?);
         }
-        self.handle.read_aside(&self.identity, move |reader| reader.page(&rest, asked, bounds)).await
+        self.handle
+            .read_aside(&self.identity, move |reader| {
+                reader.page(&rest, asked, bounds)
+            })
+            .await
     }
 
-    /// etcd's rule: twice as many keys after a part that was less than half full. It takes half as many after one that was twice too
-    /// large; here none is, because a part that is full ends.
+    /// etcd's rule: twice as many keys after a part that was less than half full. It takes half as
+    /// many after one that was twice too large; here none is, because a part that is full ends.
     fn adapt(&mut self, bytes: usize) {
         if bytes < self.bytes_max / 2 {
             self.keys_max = self.keys_max.saturating_mul(2);
@@ -139,8 +168,18 @@ impl RangeStream {
     }
 
     async fn count(&self, range: KeyRange, at: Revision) -> Result<RangeEnd, Error> {
-        let request = RangeRequest { count_only: true, ..RangeRequest::new(range).at(at) };
-        let counted = self.handle.read_aside(&self.identity, move |reader| reader.range(&request)).await?;
-        Ok(RangeEnd { revision: counted.revision, more: false, count: counted.count })
+        let request = RangeRequest {
+            count_only: true,
+            ..RangeRequest::new(range).at(at)
+        };
+        let counted = self
+            .handle
+            .read_aside(&self.identity, move |reader| reader.range(&request))
+            .await?;
+        Ok(RangeEnd {
+            revision: counted.revision,
+            more: false,
+            count: counted.count,
+        })
     }
 }

@@ -1,6 +1,8 @@
-//! Sub-handles of a member's [`Handle`], one for each subject. They have most of its methods, as in `handle.leases().grant(…)`.
+//! Sub-handles of a member's [`Handle`], one for each subject. They have most of its methods, as in
+//! `handle.leases().grant(…)`.
 //!
-//! The handle itself has keys, transactions, watches and [`Handle::run`], which executes any recipe that needs one command and no wait.
+//! The handle itself has keys, transactions, watches and [`Handle::run`], which executes any recipe
+//! that needs one command and no wait.
 
 use crate::handle::Handle;
 

@@ -13,11 +13,18 @@ pub(crate) struct Tasks {
 impl Tasks {
     /// Creates a set without tasks. `stopping` changes when the tasks have to end.
     pub(crate) fn new(stopping: latest::Receiver<bool>) -> Self {
-        Self { running: JoinSet::new(), stopping }
+        Self {
+            running: JoinSet::new(),
+            stopping,
+        }
     }
 
     /// Spawns a task. It is dropped when the member stops.
-    pub(crate) fn spawn(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(
+        &mut self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
         let mut stopping = self.stopping.clone();
         self.spawn_to_end(name, async move {
             tokio::select! {
@@ -29,7 +36,11 @@ impl Tasks {
     }
 
     /// Spawns a task that ends by itself soon after the member has begun to stop.
-    pub(crate) fn spawn_to_end(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn_to_end(
+        &mut self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
         let task = async move {
             task.await;
             name
@@ -38,12 +49,16 @@ impl Tasks {
         self.running.spawn(consensus::in_sim_process(task.boxed()));
     }
 
-    /// Waits for the next task that ends, and returns its name. Returns `None` when no task is left.
+    /// Waits for the next task that ends, and returns its name. Returns `None` when no task is
+    /// left.
     ///
     /// # Cancel safety
     ///
     /// Nothing is lost when the future is dropped.
     pub(crate) async fn next_ended(&mut self) -> Option<&'static str> {
-        self.running.join_next().await.map(|ended| ended.unwrap_or("task that panicked"))
+        self.running
+            .join_next()
+            .await
+            .map(|ended| ended.unwrap_or("task that panicked"))
     }
 }

@@ -12,13 +12,19 @@ use tokio::time::Instant;
 use transport::Network;
 
 use crate::ids::WallClock;
-use crate::{AutoCompaction, ClusterState, Config, Environment, InitialCluster, Node, PeerListen, Upkeep};
+use crate::{
+    AutoCompaction, ClusterState, Config, Environment, InitialCluster, Node, PeerListen, Upkeep,
+};
 
 pub(crate) const URL: &str = "http://127.0.0.1:1";
 
 pub(crate) fn alone(name: &str, token: &str) -> InitialCluster {
     let members = BTreeMap::from([(name.to_owned(), vec![URL.to_owned()])]);
-    InitialCluster { members, token: token.to_owned(), state: ClusterState::New }
+    InitialCluster {
+        members,
+        token: token.to_owned(),
+        state: ClusterState::New,
+    }
 }
 
 pub(crate) fn config(data_dir: PathBuf) -> Config {
@@ -65,22 +71,40 @@ pub(crate) async fn start_by(wall_clock: WallClock, directory: &Path) -> Node {
         wall_clock,
         disks: Vec::new(),
     };
-    leading(Node::start_in(config(directory.to_owned()), environment).await.unwrap()).await
+    leading(
+        Node::start_in(config(directory.to_owned()), environment)
+            .await
+            .unwrap(),
+    )
+    .await
 }
 
 /// Waits until a member leads.
 pub(crate) async fn leading(node: Node) -> Node {
     node.announced().await;
-    node.handle().cluster().wait_for_leader(Instant::now() + Duration::from_secs(10)).await.unwrap();
+    node.handle()
+        .cluster()
+        .wait_for_leader(Instant::now() + Duration::from_secs(10))
+        .await
+        .unwrap();
     node
 }
 
-/// Writes and flushes so many keys below `prefix` that a write notices their garbage after a delete.
+/// Writes and flushes so many keys below `prefix` that a write notices their garbage after a
+/// delete.
 pub(crate) async fn store_many_keys(handle: &crate::Handle, prefix: &str) {
     use model::{Identity, Op, PutRequest, TxnRequest};
     for part in 0..crate::request_size::SCANNED_GARBAGE_MAX / 100 {
-        let put = |key| Op::Put(PutRequest { key: format!("{prefix}{part}.{key}").into(), ..PutRequest::default() });
-        let txn = TxnRequest { success: (0..100).map(put).collect(), ..TxnRequest::default() };
+        let put = |key| {
+            Op::Put(PutRequest {
+                key: format!("{prefix}{part}.{key}").into(),
+                ..PutRequest::default()
+            })
+        };
+        let txn = TxnRequest {
+            success: (0..100).map(put).collect(),
+            ..TxnRequest::default()
+        };
         handle.txn(Identity::default(), txn).await.unwrap();
     }
     handle.context().consensus.flush().await.unwrap();
@@ -89,18 +113,41 @@ pub(crate) async fn store_many_keys(handle: &crate::Handle, prefix: &str) {
 /// Enables authentication. Returns a user who may read and write below `/eve/`.
 pub(crate) async fn enable_auth(handle: &crate::Handle) -> model::Identity {
     use model::{Access, AuthCommand, Identity, KeyRange, Permission, ROOT};
-    let (root, eve) = (|| ROOT.to_owned(), || "eve".to_owned());
-    let permission = Permission { access: Access::ReadWrite, range: KeyRange::prefix("/eve/".into()) };
+    let root = || ROOT.to_owned();
+    let eve = || "eve".to_owned();
+    let permission = Permission {
+        access: Access::ReadWrite,
+        range: KeyRange::prefix("/eve/".into()),
+    };
     for change in [
-        AuthCommand::UserAdd { name: eve(), password: None },
+        AuthCommand::UserAdd {
+            name: eve(),
+            password: None,
+        },
         AuthCommand::RoleAdd { name: eve() },
-        AuthCommand::RoleGrantPermission { role: eve(), permission },
-        AuthCommand::UserGrantRole { user: eve(), role: eve() },
-        AuthCommand::UserAdd { name: root(), password: None },
-        AuthCommand::UserGrantRole { user: root(), role: root() },
+        AuthCommand::RoleGrantPermission {
+            role: eve(),
+            permission,
+        },
+        AuthCommand::UserGrantRole {
+            user: eve(),
+            role: eve(),
+        },
+        AuthCommand::UserAdd {
+            name: root(),
+            password: None,
+        },
+        AuthCommand::UserGrantRole {
+            user: root(),
+            role: root(),
+        },
         AuthCommand::Enable,
     ] {
-        handle.auth().change(Identity::default(), change).await.unwrap();
+        handle
+            .auth()
+            .change(Identity::default(), change)
+            .await
+            .unwrap();
     }
     Identity::of_user(eve(), handle.auth().current().revision())
 }

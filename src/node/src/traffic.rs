@@ -1,5 +1,5 @@
-//! Rates and latencies of client requests, in steps of five seconds for the last quarter of an hour. People read them; no decision depends on
-//! them.
+//! Rates and latencies of client requests, in steps of five seconds for the last quarter of an
+//! hour. People read them; no decision depends on them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ const STEP_MS: u64 = 5000;
 /// Steps that are kept: a quarter of an hour.
 const STEPS: usize = 180;
 
-/// Tolerated difference between the clocks of members, so that the newest step has the counts of all.
+/// Tolerated difference between the clocks of members, so that the newest step has the counts of
+/// all.
 const SKEW_MS: u64 = 1000;
 
 /// Upper bounds of durations: two for each doubling of the first one, up to 13 seconds.
@@ -82,8 +83,9 @@ impl Default for Traffic {
 }
 
 impl Traffic {
-    /// Counts a request that has ended. `took` is the time for which the member worked, or `None` for a stream, whose duration has no
-    /// meaning. `has_failed` is true if the member caused the failure, not the content of the request.
+    /// Counts a request that has ended. `took` is the time for which the member worked, or `None`
+    /// for a stream, whose duration has no meaning. `has_failed` is true if the member caused the
+    /// failure, not the content of the request.
     pub fn count(&self, took: Option<Duration>, has_failed: bool) {
         match took {
             Some(took) => self.took.observe(took),
@@ -106,10 +108,22 @@ impl Traffic {
 
     /// Stores the counts since the last step as step `number`.
     fn note(&self, number: u64) {
-        let took: Vec<u64> = self.took.counts().buckets.into_iter().map(|(_, count)| count).collect();
+        let took: Vec<u64> = self
+            .took
+            .counts()
+            .buckets
+            .into_iter()
+            .map(|(_, count)| count)
+            .collect();
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let requests = took.iter().sum::<u64>() + read(&self.untimed);
-        let total = TrafficStep { number, requests, writes: read(&self.writes), failed: read(&self.failed), took };
+        let total = TrafficStep {
+            number,
+            requests,
+            writes: read(&self.writes),
+            failed: read(&self.failed),
+            took,
+        };
         let mut noted = self.noted.lock();
         let step = since(&total, &noted.total);
         noted.total = total;
@@ -127,7 +141,10 @@ impl ClusterTraffic {
         let first = (last + 1).saturating_sub(STEPS as u64);
         let mut sums = vec![TrafficStep::default(); STEPS];
         for step in counted.iter().flat_map(|(_, steps)| steps) {
-            let place = step.number.checked_sub(first).and_then(|place| usize::try_from(place).ok());
+            let place = step
+                .number
+                .checked_sub(first)
+                .and_then(|place| usize::try_from(place).ok());
             if let Some(sum) = place.and_then(|place| sums.get_mut(place)) {
                 add(sum, step);
             }
@@ -139,7 +156,11 @@ impl ClusterTraffic {
             p99: p99(&sum.took),
         });
         let members = counted.iter().map(|(member, _)| *member).collect();
-        Self { ends_at_ms: last * STEP_MS, members, steps: steps.collect() }
+        Self {
+            ends_at_ms: last * STEP_MS,
+            members,
+            steps: steps.collect(),
+        }
     }
 }
 
@@ -149,7 +170,9 @@ pub(crate) async fn note_steps(metrics: Arc<Metrics>, proposer: Arc<Proposer>) {
         let left = STEP_MS - proposer.wall_clock_ms() % STEP_MS;
         sleep(Duration::from_millis(left)).await;
         // The timer may have been a little early or late.
-        metrics.traffic.note((proposer.wall_clock_ms() + STEP_MS / 2) / STEP_MS);
+        metrics
+            .traffic
+            .note((proposer.wall_clock_ms() + STEP_MS / 2) / STEP_MS);
     }
 }
 
@@ -159,7 +182,11 @@ fn add_one(counter: &AtomicU64) {
 
 fn bound(number: usize) -> Duration {
     let doubled = FIRST_BOUND * (1 << (number / 2));
-    if number.is_multiple_of(2) { doubled } else { doubled * 3 / 2 }
+    if number.is_multiple_of(2) {
+        doubled
+    } else {
+        doubled * 3 / 2
+    }
 }
 
 /// The difference between two totals.
@@ -170,7 +197,9 @@ fn since(total: &TrafficStep, before: &TrafficStep) -> TrafficStep {
         requests: total.requests - before.requests,
         writes: total.writes - before.writes,
         failed: total.failed - before.failed,
-        took: took.map(|(at, count)| count - before.took.get(at).unwrap_or(&0)).collect(),
+        took: took
+            .map(|(at, count)| count - before.took.get(at).unwrap_or(&0))
+            .collect(),
     }
 }
 
@@ -187,13 +216,19 @@ fn add(sum: &mut TrafficStep, step: &TrafficStep) {
 
 /// 99th percentile, interpolated linearly between two bounds.
 fn p99(took: &[u64]) -> Option<Duration> {
-    let all = took.iter().fold(0_u64, |all, count| all.saturating_add(*count));
+    let all = took
+        .iter()
+        .fold(0_u64, |all, count| all.saturating_add(*count));
     let rank = all - all / 100;
     let mut before = 0;
     for (number, count) in took.iter().enumerate().filter(|(_, count)| **count > 0) {
         if before + count >= rank {
             let lower = number.checked_sub(1).map(bound).unwrap_or_default();
-            let upper = if number < BOUNDS { bound(number) } else { lower };
+            let upper = if number < BOUNDS {
+                bound(number)
+            } else {
+                lower
+            };
             #[expect(clippy::cast_precision_loss, reason = "an estimate")]
             return Some(lower + (upper - lower).mul_f64((rank - before) as f64 / *count as f64));
         }
@@ -210,13 +245,16 @@ mod tests {
 
     fn cluster(traffic: &[&Traffic], now_ms: u64) -> Vec<ClusterStep> {
         let members = (1..).map(MemberId::new);
-        let counted: Vec<_> = members.zip(traffic.iter().map(|traffic| traffic.steps())).collect();
+        let counted: Vec<_> = members
+            .zip(traffic.iter().map(|traffic| traffic.steps()))
+            .collect();
         ClusterTraffic::of(&counted, now_ms).steps
     }
 
     #[test]
     fn members_are_added_up_step_by_step() {
-        let (one, other) = (Traffic::default(), Traffic::default());
+        let one = Traffic::default();
+        let other = Traffic::default();
         for _ in 0..99 {
             one.count(Some(MS), false);
         }
@@ -229,7 +267,9 @@ mod tests {
         other.note(1001);
         let steps = cluster(&[&one, &other], 1001 * STEP_MS + SKEW_MS);
         assert_eq!(steps.len(), STEPS);
-        let [.., quiet, first, last] = steps[..] else { unreachable!("there are more") };
+        let [.., quiet, first, last] = steps[..] else {
+            unreachable!("there are more")
+        };
         assert_eq!(quiet, ClusterStep::default());
         assert_eq!((first.requests, first.writes, first.failed), (101, 1, 1));
         assert_eq!((last.requests, last.writes, last.failed), (1, 0, 0));
@@ -242,8 +282,20 @@ mod tests {
         let traffic = Traffic::default();
         traffic.count(None, false);
         traffic.note(1000);
-        assert_eq!(cluster(&[&traffic], 1000 * STEP_MS + SKEW_MS - 1).last().unwrap().requests, 0);
-        assert_eq!(cluster(&[&traffic], 1000 * STEP_MS + SKEW_MS).last().unwrap().requests, 1);
+        assert_eq!(
+            cluster(&[&traffic], 1000 * STEP_MS + SKEW_MS - 1)
+                .last()
+                .unwrap()
+                .requests,
+            0
+        );
+        assert_eq!(
+            cluster(&[&traffic], 1000 * STEP_MS + SKEW_MS)
+                .last()
+                .unwrap()
+                .requests,
+            1
+        );
     }
 
     #[test]
@@ -256,8 +308,16 @@ mod tests {
 
     #[test]
     fn another_release_may_count_otherwise() {
-        let odd = TrafficStep { number: 1000, requests: u64::MAX, took: vec![u64::MAX; 99], ..TrafficStep::default() };
+        let odd = TrafficStep {
+            number: 1000,
+            requests: u64::MAX,
+            took: vec![u64::MAX; 99],
+            ..TrafficStep::default()
+        };
         let counted = [(MemberId::new(1), vec![odd.clone(), odd])];
-        assert_eq!(ClusterTraffic::of(&counted, 1000 * STEP_MS + SKEW_MS).steps[STEPS - 1].requests, u64::MAX);
+        assert_eq!(
+            ClusterTraffic::of(&counted, 1000 * STEP_MS + SKEW_MS).steps[STEPS - 1].requests,
+            u64::MAX
+        );
     }
 }

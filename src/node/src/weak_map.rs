@@ -6,7 +6,8 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-/// Shared values by key. Memory is bounded by twice the largest number of values that were in use together.
+/// Shared values by key. Memory is bounded by twice the largest number of values that were in use
+/// together.
 #[derive(Debug)]
 pub struct WeakMap<K, V>(Mutex<Entries<K, V>>);
 
@@ -19,7 +20,10 @@ struct Entries<K, V> {
 
 impl<K, V> Default for WeakMap<K, V> {
     fn default() -> Self {
-        Self(Mutex::new(Entries { values: BTreeMap::new(), sweep_at: 0 }))
+        Self(Mutex::new(Entries {
+            values: BTreeMap::new(),
+            sweep_at: 0,
+        }))
     }
 }
 

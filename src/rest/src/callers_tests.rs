@@ -1,6 +1,8 @@
-//! Calls every operation as every kind of caller, and compares the answers with the callers in the tables of routes and methods.
+//! Calls every operation as every kind of caller, and compares the answers with the callers in the
+//! tables of routes and methods.
 //!
-//! Requests have the examples of the API's description as their bodies, and are for resources in the namespace `default`.
+//! Requests have the examples of the API's description as their bodies, and are for resources in
+//! the namespace `default`.
 
 #[expect(dead_code, reason = "the other tests of whole members need the rest")]
 #[path = "../tests/http/support.rs"]
@@ -32,7 +34,8 @@ const KEY: &str = "/default/kv/a";
 /// A kind of caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CallerKind {
-    /// A user who may write in the namespace, and has opened the session and the lease that requests name.
+    /// A user who may write in the namespace, and has opened the session and the lease that
+    /// requests name.
     Owner,
     /// A user who may read in the namespace.
     Reader,
@@ -48,14 +51,22 @@ enum CallerKind {
 
 impl CallerKind {
     /// All kinds but the owner. Callers with more rights come later.
-    const OTHERS: [Self; 5] = [Self::Stranger, Self::OtherTenant, Self::Revoked, Self::Reader, Self::Subject];
+    const OTHERS: [Self; 5] = [
+        Self::Stranger,
+        Self::OtherTenant,
+        Self::Revoked,
+        Self::Reader,
+        Self::Subject,
+    ];
 
     fn is_among(self, callers: Callers) -> bool {
         match self {
             Self::Owner => callers != Callers::Admins,
             Self::Subject => callers == Callers::Participants || Self::Reader.is_among(callers),
             Self::Reader => callers == Callers::Readers || Self::Revoked.is_among(callers),
-            Self::OtherTenant | Self::Revoked => matches!(callers, Callers::Users | Callers::Everybody),
+            Self::OtherTenant | Self::Revoked => {
+                matches!(callers, Callers::Users | Callers::Everybody)
+            }
             Self::Stranger => callers == Callers::Everybody,
         }
     }
@@ -92,7 +103,9 @@ impl Trial {
         for (path, item) in self.api["paths"].as_object().expect("paths") {
             let path = format!("{}{path}", server_of(item));
             let operations = item.as_object().expect("operations").iter();
-            for (method, operation) in operations.filter(|(_, operation)| operation["operationId"].is_string()) {
+            for (method, operation) in
+                operations.filter(|(_, operation)| operation["operationId"].is_string())
+            {
                 let method = method.to_ascii_uppercase().parse().expect("a method");
                 attempts.push(self.asked(who, &path, method, operation));
             }
@@ -113,7 +126,12 @@ impl Trial {
             _ => format!("{:?}", CallerKind::Owner),
         };
         let mut url = path.to_owned();
-        for parameter in operation["parameters"].as_array().into_iter().flatten().filter(|one| one["in"] == "path") {
+        for parameter in operation["parameters"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(|one| one["in"] == "path")
+        {
             let name = parameter["name"].as_str().expect("a name");
             let value = match name {
                 "session" | "id" => self.session.clone(),
@@ -134,13 +152,26 @@ impl Trial {
         if proclaims {
             headers.push(("if-match", "\"1\"".to_owned()));
         }
-        let content = operation["requestBody"]["content"].as_object().and_then(|content| content.iter().next());
-        let body = content.filter(|_| method != Method::DELETE).map(|(media_type, content)| {
-            headers.push(("content-type", media_type.clone()));
-            self.example(who, &thing, content)
-        });
-        let (ends, body) = (method == Method::DELETE, body.unwrap_or_default().into());
-        Attempt { operation: id.to_owned(), callers, ends, method, path: url, headers, body }
+        let content = operation["requestBody"]["content"]
+            .as_object()
+            .and_then(|content| content.iter().next());
+        let body = content
+            .filter(|_| method != Method::DELETE)
+            .map(|(media_type, content)| {
+                headers.push(("content-type", media_type.clone()));
+                self.example(who, &thing, content)
+            });
+        let ends = method == Method::DELETE;
+        let body = body.unwrap_or_default().into();
+        Attempt {
+            operation: id.to_owned(),
+            callers,
+            ends,
+            method,
+            path: url,
+            headers,
+            body,
+        }
     }
 
     /// The example of a body, with the open session and with names of its own.
@@ -158,10 +189,14 @@ impl Trial {
                 *ids = json!([self.session]);
             }
         }
-        text_of(&example).replace("10s", "10m").replace("worker-7", &name).replace("shop", &name)
+        text_of(&example)
+            .replace("10s", "10m")
+            .replace("worker-7", &name)
+            .replace("shop", &name)
     }
 
-    /// Every gRPC method with a JSON form. All requests have the same fields, and each method ignores the fields of other methods.
+    /// Every gRPC method with a JSON form. All requests have the same fields, and each method
+    /// ignores the fields of other methods.
     fn of_grpc(&self, who: CallerKind) -> Vec<Attempt> {
         let attempts = methods::Method::ALL.into_iter().filter_map(|method| {
             let path = method.json_paths().first()?;
@@ -169,8 +204,12 @@ impl Trial {
             let thing = match method {
                 methods::Method::UserGet => "svc".to_owned(),
                 // There has to be a leader, or the answer never begins.
-                methods::Method::Leader | methods::Method::Observe => STANDARD.encode("/default/elections/of-Owner"),
-                methods::Method::Campaign => STANDARD.encode(format!("/default/elections/of-{who:?}")),
+                methods::Method::Leader | methods::Method::Observe => {
+                    STANDARD.encode("/default/elections/of-Owner")
+                }
+                methods::Method::Campaign => {
+                    STANDARD.encode(format!("/default/elections/of-{who:?}"))
+                }
                 _ => STANDARD.encode(format!("/default/locks/of-{who:?}")),
             };
             let body = json!({
@@ -193,20 +232,39 @@ impl Trial {
 
     /// Sends a request. Returns a description of the answer if the answer is wrong.
     async fn attempt(&self, who: CallerKind, token: &str, attempt: Attempt) -> Option<String> {
-        let Attempt { operation, callers, method, path, headers, body, .. } = attempt;
-        let mut headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
+        let Attempt {
+            operation,
+            callers,
+            method,
+            path,
+            headers,
+            body,
+            ..
+        } = attempt;
+        let mut headers: Vec<_> = headers
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
+            .collect();
         if who != CallerKind::Stranger {
             headers.push(("authorization", token));
         }
         let before = self.member.handle().revision();
         let mut connections = JoinSet::new();
-        let response = self.member.client.send(&mut connections, method, &path, &headers, body).await;
+        let response = self
+            .member
+            .client
+            .send(&mut connections, method, &path, &headers, body)
+            .await;
         let status = response.status().as_u16();
         let is_grpc = path.starts_with("/v3/");
         // A stream of the REST API may have no events for a while.
         let text = if is_grpc || response.headers().contains_key("content-length") {
-            let frame = timeout(PATIENCE, response.into_body().frame()).await.expect("an answer");
-            let data = frame.and_then(|frame| frame.ok()?.into_data().ok()).unwrap_or_default();
+            let frame = timeout(PATIENCE, response.into_body().frame())
+                .await
+                .expect("an answer");
+            let data = frame
+                .and_then(|frame| frame.ok()?.into_data().ok())
+                .unwrap_or_default();
             String::from_utf8_lossy(&data).into_owned()
         } else {
             String::new()
@@ -224,22 +282,35 @@ impl Trial {
             let is_unchanged = self.member.handle().revision() == before;
             is_refused || (who.is_among(Callers::Readers) && is_idle && is_unchanged)
         };
-        (!is_fine).then(|| format!("{operation} is for {callers:?}, but {who:?} got {status} {text}"))
+        (!is_fine)
+            .then(|| format!("{operation} is for {callers:?}, but {who:?} got {status} {text}"))
     }
 }
 
 pub(crate) fn text_of(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// Token of a user whose role was revoked after the login.
 async fn revoked(member: &Member) -> String {
-    let (user, role) = ("nobody".to_owned(), "svc".to_owned());
+    let user = "nobody".to_owned();
+    let role = "svc".to_owned();
     let change = async |command| {
         let root = Identity::of_user(ROOT.to_owned(), member.handle().auth().current().revision());
-        member.handle().auth().change(root, command).await.expect("root may");
+        member
+            .handle()
+            .auth()
+            .change(root, command)
+            .await
+            .expect("root may");
     };
-    change(AuthCommand::UserGrantRole { user: user.clone(), role: role.clone() }).await;
+    change(AuthCommand::UserGrantRole {
+        user: user.clone(),
+        role: role.clone(),
+    })
+    .await;
     let token = log_in(member, &user).await;
     change(AuthCommand::UserRevokeRole { user, role }).await;
     token
@@ -253,16 +324,38 @@ async fn every_operation_is_for_the_callers_that_it_names() {
     let owner = log_in(&member, "svc").await;
     let client = member.client;
     let ask = async |method, path: &str, document: &'static str| {
-        let headers = [("authorization", owner.as_str()), ("content-type", "application/json")];
+        let headers = [
+            ("authorization", owner.as_str()),
+            ("content-type", "application/json"),
+        ];
         client.ask(method, path, &headers, document).await
     };
-    let session = text_of(&ask(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#).await.expect(201)["id"]);
-    let lease = text_of(&ask(Method::POST, "/v3/lease/grant", r#"{"TTL":600}"#).await.expect(200)["ID"]);
+    let session = text_of(
+        &ask(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#)
+            .await
+            .expect(201)["id"],
+    );
+    let lease = text_of(
+        &ask(Method::POST, "/v3/lease/grant", r#"{"TTL":600}"#)
+            .await
+            .expect(200)["ID"],
+    );
     let api = serde_json::to_value(document()).expect("a description is JSON");
     let operations = all_routes().operations;
-    let mut trial = Trial { member, session, lease, term: "1".to_owned(), api, operations };
+    let mut trial = Trial {
+        member,
+        session,
+        lease,
+        term: "1".to_owned(),
+        api,
+        operations,
+    };
 
-    let all = |trial: &Trial, who| [trial.of_rest(who), trial.of_grpc(who)].into_iter().flatten();
+    let all = |trial: &Trial, who| {
+        [trial.of_rest(who), trial.of_grpc(who)]
+            .into_iter()
+            .flatten()
+    };
     let mut wrong = Vec::new();
     for attempt in all(&trial, CallerKind::Owner).filter(|attempt| !attempt.ends) {
         wrong.extend(trial.attempt(CallerKind::Owner, &owner, attempt).await);

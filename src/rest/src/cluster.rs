@@ -1,4 +1,5 @@
-//! The cluster as this member sees it: members with their roles and their health, alarms, and the traffic of clients.
+//! The cluster as this member sees it: members with their roles and their health, alarms, and the
+//! traffic of clients.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -32,7 +33,8 @@ pub(crate) struct ClusterDocument {
     answered_by: String,
     /// Current Raft term.
     term: u64,
-    /// Level of the cluster: releases before 0.`level` cannot join. It rises by one when all members have supported the next level for an hour.
+    /// Level of the cluster: releases before 0.`level` cannot join. It rises by one when all
+    /// members have supported the next level for an hour.
     level: u32,
     /// Start of the current leadership.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -126,7 +128,8 @@ pub(crate) struct WaitingDocument {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Alarm)]
 pub(crate) struct AlarmDocument {
-    /// Kind of the alarm: `NOSPACE`, `CORRUPT`, or `DISKPRESSURE`, which is a warning and refuses no writes.
+    /// Kind of the alarm: `NOSPACE`, `CORRUPT`, or `DISKPRESSURE`, which is a warning and refuses
+    /// no writes.
     #[schema(examples("NOSPACE"))]
     alarm: String,
     /// Id of the member with the problem.
@@ -153,11 +156,13 @@ pub(crate) struct TrafficDocument {
     writes: Vec<u64>,
     /// Requests that failed on the side of the servers, for example without a quorum.
     failed: Vec<u64>,
-    /// 99th percentile of the latency, without the time that requests waited for other clients; null without requests.
+    /// 99th percentile of the latency, without the time that requests waited for other clients;
+    /// null without requests.
     p99: Vec<Option<Span>>,
 }
 
-/// Shows the members of the cluster with their roles and their health, and the alarms that are raised.
+/// Shows the members of the cluster with their roles and their health, and the alarms that are
+/// raised.
 #[utoipa::path(
     get,
     path = "/cluster",
@@ -165,15 +170,34 @@ pub(crate) struct TrafficDocument {
     tag = "cluster",
     responses((status = 200, description = "The cluster as this member sees it", body = ClusterDocument))
 )]
-pub(crate) async fn show(State(rest): State<Rest>, caller: Caller, query: Query) -> Result<Response, Problem> {
+pub(crate) async fn show(
+    State(rest): State<Rest>,
+    caller: Caller,
+    query: Query,
+) -> Result<Response, Problem> {
     query.finish()?;
-    rest.handle.auth().permit_user(&caller).map_err(Problem::of_read)?;
+    rest.handle
+        .auth()
+        .permit_user(&caller)
+        .map_err(Problem::of_read)?;
     let survey = rest.handle.cluster().health().await;
-    let (header, leader) = (rest.handle.header(), rest.handle.status().leader);
-    let disk = |DiskSpace { free_bytes, total_bytes }| DiskDocument { free_bytes, total_bytes };
+    let header = rest.handle.header();
+    let leader = rest.handle.status().leader;
+    let disk = |DiskSpace {
+                    free_bytes,
+                    total_bytes,
+                }| DiskDocument {
+        free_bytes,
+        total_bytes,
+    };
     let members = rest.handle.cluster().members().into_iter().map(|member| {
-        let MemberHealth { answers, silent_since_ms, round_trip, behind, report } =
-            survey.members.get(&member.id).cloned().unwrap_or_default();
+        let MemberHealth {
+            answers,
+            silent_since_ms,
+            round_trip,
+            behind,
+            report,
+        } = survey.members.get(&member.id).cloned().unwrap_or_default();
         MemberDocument {
             id: format!("{:x}", member.id.get()),
             role: match member.votes {
@@ -190,17 +214,36 @@ pub(crate) async fn show(State(rest): State<Rest>, caller: Caller, query: Query)
             client_urls: member.info.client_urls,
             silent_since: silent_since_ms.and_then(Timestamp::of_ms),
             round_trip: round_trip.map(Span::exact),
-            started_at: report.as_ref().and_then(|report| Timestamp::of_ms(report.started_at_ms)),
+            started_at: report
+                .as_ref()
+                .and_then(|report| Timestamp::of_ms(report.started_at_ms)),
             behind: report.as_ref().map(|_| behind),
             store_bytes: report.as_ref().map(|report| report.store_bytes),
             disk: report.and_then(|report| report.disk).map(disk),
         }
     });
     let waiting = rest.handle.cluster().waiting_members().into_iter();
-    let waiting = waiting.map(|WaitingMember { name, peer_urls, reason }| WaitingDocument { name, peer_urls, reason });
-    let alarms = rest.handle.maintenance().alarms().map_err(Problem::of_read)?.into_iter();
-    let alarms = alarms
-        .map(|alarm| AlarmDocument { alarm: alarm.kind.to_string(), member: format!("{:x}", alarm.member.get()) });
+    let waiting = waiting.map(
+        |WaitingMember {
+             name,
+             peer_urls,
+             reason,
+         }| WaitingDocument {
+            name,
+            peer_urls,
+            reason,
+        },
+    );
+    let alarms = rest
+        .handle
+        .maintenance()
+        .alarms()
+        .map_err(Problem::of_read)?
+        .into_iter();
+    let alarms = alarms.map(|alarm| AlarmDocument {
+        alarm: alarm.kind.to_string(),
+        member: format!("{:x}", alarm.member.get()),
+    });
     let document = ClusterDocument {
         id: format!("{:x}", header.cluster_id.get()),
         answered_by: format!("{:x}", header.member_id.get()),
@@ -214,7 +257,8 @@ pub(crate) async fn show(State(rest): State<Rest>, caller: Caller, query: Query)
     Ok(reply(StatusCode::OK, rest.handle.revision(), [], &document))
 }
 
-/// Shows the traffic of clients at all members in the last 15 minutes: requests, failures and latency.
+/// Shows the traffic of clients at all members in the last 15 minutes: requests, failures and
+/// latency.
 #[utoipa::path(
     get,
     path = "/cluster/traffic",
@@ -222,19 +266,34 @@ pub(crate) async fn show(State(rest): State<Rest>, caller: Caller, query: Query)
     tag = "cluster",
     responses((status = 200, description = "In steps of 5 seconds", body = TrafficDocument))
 )]
-pub(crate) async fn traffic(State(rest): State<Rest>, caller: Caller, query: Query) -> Result<Response, Problem> {
+pub(crate) async fn traffic(
+    State(rest): State<Rest>,
+    caller: Caller,
+    query: Query,
+) -> Result<Response, Problem> {
     query.finish()?;
-    rest.handle.auth().permit_user(&caller).map_err(Problem::of_read)?;
+    rest.handle
+        .auth()
+        .permit_user(&caller)
+        .map_err(Problem::of_read)?;
     let traffic = rest.handle.cluster().traffic().await;
     let each = |pick: fn(&ClusterStep) -> u64| traffic.steps.iter().map(pick).collect();
     let document = TrafficDocument {
         step: TRAFFIC_STEP.into(),
         ends_at: Timestamp::of_ms(traffic.ends_at_ms),
-        members: traffic.members.iter().map(|member| format!("{:x}", member.get())).collect(),
+        members: traffic
+            .members
+            .iter()
+            .map(|member| format!("{:x}", member.get()))
+            .collect(),
         requests: each(|step| step.requests),
         writes: each(|step| step.writes),
         failed: each(|step| step.failed),
-        p99: traffic.steps.iter().map(|step| step.p99.map(Span::exact)).collect(),
+        p99: traffic
+            .steps
+            .iter()
+            .map(|step| step.p99.map(Span::exact))
+            .collect(),
     };
     Ok(reply(StatusCode::OK, rest.handle.revision(), [], &document))
 }

@@ -1,13 +1,19 @@
-//! The REST API of the recipes: sessions, locks, keys and watches over plain HTTP, for clients without an etcd library.
+//! The REST API of the recipes: sessions, locks, keys and watches over plain HTTP, for clients
+//! without an etcd library.
 //!
-//! Paths name resources. Documents are JSON, errors are problems of RFC 9457 with names that never change, and streams are server-sent
-//! events. Every answer names its store revision. Handlers check a request before they propose anything: it is bounded in size and in time, and
-//! unknown fields and parameters are errors. Routes and their description (`openapi/`) have one source. Each route names its callers
-//! ([`api::Callers`]).
+//! Paths name resources. Documents are JSON, errors are problems of RFC 9457 with names that never
+//! change, and streams are server-sent events. Every answer names its store revision. Handlers
+//! check a request before they propose anything: it is bounded in size and in time, and unknown
+//! fields and parameters are errors. Routes and their description (`openapi/`) have one source.
+//! Each route names its callers ([`api::Callers`]).
 //!
-//! Other crates do the rest: `recipes` and `state` execute commands, `node` waits and cancels, `api` owns the connections.
+//! Other crates do the rest: `recipes` and `state` execute commands, `node` waits and cancels,
+//! `api` owns the connections.
 
-#![cfg_attr(not(test), allow(unused_imports, reason = "some types are named only in annotations"))]
+#![cfg_attr(
+    not(test),
+    allow(unused_imports, reason = "some types are named only in annotations")
+)]
 
 // The tests here use the harness of the integration tests, which calls this crate by its name.
 #[cfg(test)]
@@ -62,11 +68,16 @@ use crate::state::{Rest, Shared};
 use config::counts_cache::CountsCache;
 use config::releases::cache::Releases;
 use config::secret::Vault;
-use coordination::{barriers, counters, cyclic_barriers, double_barriers, groups, latches, parties, queues, schedules};
+use coordination::{
+    barriers, counters, cyclic_barriers, double_barriers, groups, latches, parties, queues,
+    schedules,
+};
 use job_pool::JobPool;
 use kv::{list as kv_list, watch, write as kv_write};
 use lists::{events as list_events, resources};
-use locks::{events as lock_events, if_lock, sets as lock_sets, shared as shared_locks, signed_token};
+use locks::{
+    events as lock_events, if_lock, sets as lock_sets, shared as shared_locks, signed_token,
+};
 use middleware::envelope;
 use middleware::namespace_quota;
 use middleware::quota_usage::QuotaUsage;
@@ -79,7 +90,8 @@ use request::request_id::RequestIds;
 use routes::{Routes, Work, routes};
 use sessions::{events as session_events, keepalives as session_batch, list as session_list};
 
-/// Routes of this API, of its description and of its pages, and the answers to unknown paths below `/v1`.
+/// Routes of this API, of its description and of its pages, and the answers to unknown paths below
+/// `/v1`.
 pub fn router(
     handle: Handle,
     draining: Draining,
@@ -89,7 +101,12 @@ pub fn router(
     options: &Options,
 ) -> Router {
     let vault = Vault::new(options.config_secret_key.as_ref());
-    let Routes { router: routes, operations, lists, work } = all_routes();
+    let Routes {
+        router: routes,
+        operations,
+        lists,
+        work,
+    } = all_routes();
     let shared = Shared {
         draining,
         request_ids: RequestIds::new(),
@@ -111,7 +128,10 @@ pub fn router(
         rendering: Rendering::default(),
         paces,
     };
-    let rest = Rest { handle, shared: Arc::new(shared) };
+    let rest = Rest {
+        handle,
+        shared: Arc::new(shared),
+    };
     site::routes()
         .merge(routes)
         .method_not_allowed_fallback(envelope::method_not_allowed)
@@ -119,9 +139,11 @@ pub fn router(
         .with_state(rest)
 }
 
-/// Sends a request through all layers to its route. Read the closures from the last one to the first: the last one is the outermost layer.
+/// Sends a request through all layers to its route. Read the closures from the last one to the
+/// first: the last one is the outermost layer.
 ///
-/// All layers are one layer of axum, because axum copies each of its layers, with all layers inside, for every request.
+/// All layers are one layer of axum, because axum copies each of its layers, with all layers
+/// inside, for every request.
 async fn through_layers(State(rest): State<Arc<Rest>>, request: Request, next: Next) -> Response {
     let rest = &*rest;
     let route = move |request| next.run(request);
@@ -144,13 +166,25 @@ async fn through_layers(State(rest): State<Arc<Rest>>, request: Request, next: N
 
 /// All routes with their descriptions and callers.
 fn all_routes() -> Routes {
-    let v1 = namespace_routes().merge(store_routes()).nest("/ns/{ns}", namespace_routes()).with(|router| {
-        router.route("/kv/", get(kv::show).put(kv_write::put).delete(kv_write::delete)).fallback(envelope::not_found)
-    });
+    let v1 = namespace_routes()
+        .merge(store_routes())
+        .nest("/ns/{ns}", namespace_routes())
+        .with(|router| {
+            router
+                .route(
+                    "/kv/",
+                    get(kv::show).put(kv_write::put).delete(kv_write::delete),
+                )
+                .fallback(envelope::not_found)
+        });
     // The fallback of a nested router does not cover its root.
     Routes::default()
         .nest("/v1", v1)
-        .with(|router| router.route("/v1", any(envelope::not_found)).route("/v1/", any(envelope::not_found)))
+        .with(|router| {
+            router
+                .route("/v1", any(envelope::not_found))
+                .route("/v1/", any(envelope::not_found))
+        })
         .routes(routes!(problem_pages::list => Everybody))
         .routes(routes!(problem_pages::show => Everybody))
         .routes(routes!(signed_token::keys => Everybody))
@@ -159,7 +193,8 @@ fn all_routes() -> Routes {
 /// Routes that exist once in every namespace.
 fn namespace_routes() -> Routes {
     Routes::default()
-        // The documentation lists operations in the order of the routes. Its first operation opens the session that all examples name.
+        // The documentation lists operations in the order of the routes. Its first operation opens
+        // the session that all examples name.
         .routes(routes!(sessions::open => Participants, sessions::show => Readers, sessions::close => Owners))
         .routes(routes!(sessions::create => Participants, session_list::list => Readers))
         .routes(routes!(sessions::keep_alive => Owners))
@@ -272,7 +307,10 @@ fn election_routes() -> Routes {
 fn store_routes() -> Routes {
     Routes::default()
         .routes(routes!(kv_list::list => Readers))
-        .routes_of(Work::Light, routes!(kv::show => Readers, kv_write::put => Writers, kv_write::delete => Writers))
+        .routes_of(
+            Work::Light,
+            routes!(kv::show => Readers, kv_write::put => Writers, kv_write::delete => Writers),
+        )
         .routes(routes!(watch::watch => Readers))
         .routes(routes!(stream_ticket::issue => Users))
         .routes(routes!(cluster::show => Users))

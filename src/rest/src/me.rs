@@ -65,7 +65,10 @@ pub(crate) async fn show(
     let document = match token_grant {
         _ if !rest.handle.auth().is_enabled() => MeDocument::default(),
         Some(Extension(token_grant)) => {
-            let left = token_grant.expires_at.saturating_duration_since(Instant::now()).as_millis();
+            let left = token_grant
+                .expires_at
+                .saturating_duration_since(Instant::now())
+                .as_millis();
             let left = u64::try_from(left).unwrap_or(u64::MAX);
             MeDocument {
                 authentication: true,
@@ -77,10 +80,23 @@ pub(crate) async fn show(
             }
         }
         None => {
-            rest.handle.auth().permit_user(&caller).map_err(Problem::of_read)?;
-            let roles = rest.handle.auth().user_roles(&caller, &caller.user).await.map_err(Problem::of_read)?;
+            rest.handle
+                .auth()
+                .permit_user(&caller)
+                .map_err(Problem::of_read)?;
+            let roles = rest
+                .handle
+                .auth()
+                .user_roles(&caller, &caller.user)
+                .await
+                .map_err(Problem::of_read)?;
             let user = Some(caller.user.clone());
-            MeDocument { authentication: true, user, roles: Some(roles), ..MeDocument::default() }
+            MeDocument {
+                authentication: true,
+                user,
+                roles: Some(roles),
+                ..MeDocument::default()
+            }
         }
     };
     Ok(reply(StatusCode::OK, rest.handle.revision(), [], &document))

@@ -40,7 +40,8 @@ pub(crate) struct QuotaDocument {
     /// Number of event streams that are open at a time.
     #[serde(skip_serializing_if = "Option::is_none")]
     streams: Option<u64>,
-    /// Number of requests at a time that may have to wait for other clients, such as claims, candidacies and long polls.
+    /// Number of requests at a time that may have to wait for other clients, such as claims,
+    /// candidacies and long polls.
     #[serde(skip_serializing_if = "Option::is_none")]
     waiters: Option<u64>,
     /// Writing requests in a second.
@@ -79,16 +80,47 @@ pub(crate) struct NamespaceDocument {
 
 impl From<Quota> for QuotaDocument {
     fn from(quota: Quota) -> Self {
-        let Quota { keys, bytes, sessions, streams, waiters, writes_per_second, writes_per_second_per_subject } = quota;
-        Self { keys, bytes, sessions, streams, waiters, writes_per_second, writes_per_second_per_subject }
+        let Quota {
+            keys,
+            bytes,
+            sessions,
+            streams,
+            waiters,
+            writes_per_second,
+            writes_per_second_per_subject,
+        } = quota;
+        Self {
+            keys,
+            bytes,
+            sessions,
+            streams,
+            waiters,
+            writes_per_second,
+            writes_per_second_per_subject,
+        }
     }
 }
 
 impl From<QuotaDocument> for Quota {
     fn from(document: QuotaDocument) -> Self {
-        let QuotaDocument { keys, bytes, sessions, streams, waiters, writes_per_second, writes_per_second_per_subject } =
-            document;
-        Self { keys, bytes, sessions, streams, waiters, writes_per_second, writes_per_second_per_subject }
+        let QuotaDocument {
+            keys,
+            bytes,
+            sessions,
+            streams,
+            waiters,
+            writes_per_second,
+            writes_per_second_per_subject,
+        } = document;
+        Self {
+            keys,
+            bytes,
+            sessions,
+            streams,
+            waiters,
+            writes_per_second,
+            writes_per_second_per_subject,
+        }
     }
 }
 
@@ -100,12 +132,17 @@ impl NamespaceDocument {
         Self {
             name: namespace.as_str().to_owned(),
             quota: tenant.map(|tenant| tenant.quota.into()),
-            usage: usage.map(|usage| UsageDocument { keys: usage.keys, bytes: usage.bytes, sessions: usage.sessions }),
+            usage: usage.map(|usage| UsageDocument {
+                keys: usage.keys,
+                bytes: usage.bytes,
+                sessions: usage.sessions,
+            }),
         }
     }
 }
 
-/// Lists all namespaces: the first parts of keys (`/payments/…`), and namespaces with a quota. For administrators.
+/// Lists all namespaces: the first parts of keys (`/payments/…`), and namespaces with a quota. For
+/// administrators.
 #[utoipa::path(
     get,
     path = "/namespaces",
@@ -119,20 +156,53 @@ impl NamespaceDocument {
         (status = 403, description = "`permission-denied`"),
     )
 )]
-pub(crate) async fn list(State(rest): State<Rest>, caller: Caller, mut query: Query) -> Result<Response, Problem> {
+pub(crate) async fn list(
+    State(rest): State<Rest>,
+    caller: Caller,
+    mut query: Query,
+) -> Result<Response, Problem> {
     let page = Page::of(&mut query, &LIST)?;
     query.finish()?;
-    let after = page.from.as_ref().map(|place| String::from_utf8_lossy(&place.after).into_owned()).unwrap_or_default();
+    let after = page
+        .from
+        .as_ref()
+        .map(|place| String::from_utf8_lossy(&place.after).into_owned())
+        .unwrap_or_default();
     let limit = usize::try_from(page.limit).unwrap_or(usize::MAX);
-    let found = rest.handle.namespaces().list(&caller, page.revision(), after, limit).await;
+    let found = rest
+        .handle
+        .namespaces()
+        .list(&caller, page.revision(), after, limit)
+        .await;
     let found = found.map_err(|error| page.problem(error))?;
     let last = found.names.last().filter(|_| found.more);
     let revision = found.revision;
-    let next_page_token = last.map(|last| PageToken { revision, prefix: LIST, after: last.clone().into() }.encode());
+    let next_page_token = last.map(|last| {
+        PageToken {
+            revision,
+            prefix: LIST,
+            after: last.clone().into(),
+        }
+        .encode()
+    });
     // Etcd clients may write keys whose first part is not a valid name of a namespace.
-    let namespaces = found.names.iter().filter_map(|name| Namespace::parse(name).ok());
-    let items: Vec<_> = namespaces.map(|namespace| NamespaceDocument::of(&rest, &namespace)).collect();
-    Ok(reply(StatusCode::OK, revision, [], &Listing { items, next_page_token, revision: revision.get() }))
+    let namespaces = found
+        .names
+        .iter()
+        .filter_map(|name| Namespace::parse(name).ok());
+    let items: Vec<_> = namespaces
+        .map(|namespace| NamespaceDocument::of(&rest, &namespace))
+        .collect();
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [],
+        &Listing {
+            items,
+            next_page_token,
+            revision: revision.get(),
+        },
+    ))
 }
 
 /// Shows the quotas and the usage of a namespace. For callers that may read its sessions.
@@ -149,15 +219,27 @@ pub(crate) async fn show(
     Call(caller, TenantPath(namespace)): Call<TenantPath>,
 ) -> Result<Response, Problem> {
     let sessions = KeyRange::prefix(namespace.session_records());
-    rest.handle.confirm_reads().await.map_err(Problem::of_read)?;
-    rest.handle.auth().permit_read(&caller, &sessions).map_err(Problem::of_read)?;
-    Ok(reply(StatusCode::OK, rest.handle.revision(), [], &NamespaceDocument::of(&rest, &namespace)))
+    rest.handle
+        .confirm_reads()
+        .await
+        .map_err(Problem::of_read)?;
+    rest.handle
+        .auth()
+        .permit_read(&caller, &sessions)
+        .map_err(Problem::of_read)?;
+    Ok(reply(
+        StatusCode::OK,
+        rest.handle.revision(),
+        [],
+        &NamespaceDocument::of(&rest, &namespace),
+    ))
 }
 
 /// Replaces the quotas of a namespace. For administrators.
 ///
-/// `keys`, `bytes` and `sessions` apply to the store, whichever API writes: a write that exceeds one of them gets `quota-exceeded`. The other quotas
-/// apply to this API. Each voting member grants an equal share of them, rounded up. Keepalives, releases and acknowledgements are never refused.
+/// `keys`, `bytes` and `sessions` apply to the store, whichever API writes: a write that exceeds
+/// one of them gets `quota-exceeded`. The other quotas apply to this API. Each voting member grants
+/// an equal share of them, rounded up. Keepalives, releases and acknowledgements are never refused.
 #[utoipa::path(
     put,
     path = "/namespaces/{namespace}/quota",
@@ -175,12 +257,26 @@ pub(crate) async fn set_quota(
     Call(caller, TenantPath(namespace)): Call<TenantPath>,
     Json(quota): Json<QuotaDocument>,
 ) -> Result<Response, Problem> {
-    let change = SetQuota { namespace: namespace.as_str().to_owned().into(), quota: Some(quota.into()) };
-    let revision = rest.handle.namespaces().set_quota(caller.identity(), change).await.map_err(Problem::of_write)?;
-    Ok(reply(StatusCode::OK, revision, [], &NamespaceDocument::of(&rest, &namespace)))
+    let change = SetQuota {
+        namespace: namespace.as_str().to_owned().into(),
+        quota: Some(quota.into()),
+    };
+    let revision = rest
+        .handle
+        .namespaces()
+        .set_quota(caller.identity(), change)
+        .await
+        .map_err(Problem::of_write)?;
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [],
+        &NamespaceDocument::of(&rest, &namespace),
+    ))
 }
 
-/// Removes the quotas of a namespace, and ends the counting of its usage. Its keys stay. For administrators.
+/// Removes the quotas of a namespace, and ends the counting of its usage. Its keys stay. For
+/// administrators.
 #[utoipa::path(
     delete,
     path = "/namespaces/{namespace}/quota",
@@ -196,7 +292,15 @@ pub(crate) async fn remove_quota(
     State(rest): State<Rest>,
     Call(caller, TenantPath(namespace)): Call<TenantPath>,
 ) -> Result<Response, Problem> {
-    let change = SetQuota { namespace: namespace.as_str().to_owned().into(), quota: None };
-    let revision = rest.handle.namespaces().set_quota(caller.identity(), change).await.map_err(Problem::of_write)?;
+    let change = SetQuota {
+        namespace: namespace.as_str().to_owned().into(),
+        quota: None,
+    };
+    let revision = rest
+        .handle
+        .namespaces()
+        .set_quota(caller.identity(), change)
+        .await
+        .map_err(Problem::of_write)?;
     Ok(no_content(revision))
 }

@@ -1,10 +1,12 @@
-//! Rendering of large answers. Parsing stored values and writing them as JSON can take seconds, in which the thread would serve no other request.
+//! Rendering of large answers. Parsing stored values and writing them as JSON can take seconds, in
+//! which the thread would serve no other request.
 //!
-//! So this work runs beside the other tasks of the thread. Each namespace has a limited number of turns, so that threads remain for other work.
-//! Plain keys have no namespace, so each tenant has turns for them.
+//! So this work runs beside the other tasks of the thread. Each namespace has a limited number of
+//! turns, so that threads remain for other work. Plain keys have no namespace, so each tenant has
+//! turns for them.
 //!
-//! One write can wake thousands of streams. If each of them reads much for its event, their half-built events fill the memory. So the streams of
-//! a tenant also take turns to read.
+//! One write can wake thousands of streams. If each of them reads much for its event, their
+//! half-built events fill the memory. So the streams of a tenant also take turns to read.
 
 use std::thread::available_parallelism;
 
@@ -45,13 +47,25 @@ impl Default for Rendering {
 
 impl Rendering {
     /// Runs work on `bytes` of stored keys and values for a client of a namespace.
-    pub(crate) async fn run<T>(&self, namespace: &Namespace, bytes: usize, work: impl FnOnce() -> T) -> T {
+    pub(crate) async fn run<T>(
+        &self,
+        namespace: &Namespace,
+        bytes: usize,
+        work: impl FnOnce() -> T,
+    ) -> T {
         self.run_in_turn(|| namespace.keys(), bytes, work).await
     }
 
-    /// Runs work on `bytes` of plain keys and values for a user. The work should also write and drop its documents.
-    pub(crate) async fn run_for<T>(&self, caller: &Identity, bytes: usize, work: impl FnOnce() -> T) -> T {
-        self.run_in_turn(|| format!("tenant {}", caller.tenant()).into(), bytes, work).await
+    /// Runs work on `bytes` of plain keys and values for a user. The work should also write and
+    /// drop its documents.
+    pub(crate) async fn run_for<T>(
+        &self,
+        caller: &Identity,
+        bytes: usize,
+        work: impl FnOnce() -> T,
+    ) -> T {
+        self.run_in_turn(|| format!("tenant {}", caller.tenant()).into(), bytes, work)
+            .await
     }
 
     /// Waits until a stream of a user may read for an event.
@@ -59,7 +73,8 @@ impl Rendering {
         self.reader_turn(caller, b"").await
     }
 
-    /// Waits until a user may read a release. These turns are separate, because the read can wait for other clients of the namespace.
+    /// Waits until a user may read a release. These turns are separate, because the read can wait
+    /// for other clients of the namespace.
     pub(crate) async fn turn_to_read_release(
         &self,
         caller: &Identity,
@@ -73,27 +88,45 @@ impl Rendering {
         if caller.user.is_empty() {
             return None;
         }
-        self.readers.of(&[place, b" ", caller.tenant().as_bytes()].concat()).acquire_owned().await.ok()
+        self.readers
+            .of(&[place, b" ", caller.tenant().as_bytes()].concat())
+            .acquire_owned()
+            .await
+            .ok()
     }
 
-    async fn run_in_turn<T>(&self, owner: impl FnOnce() -> Bytes, bytes: usize, work: impl FnOnce() -> T) -> T {
+    async fn run_in_turn<T>(
+        &self,
+        owner: impl FnOnce() -> Bytes,
+        bytes: usize,
+        work: impl FnOnce() -> T,
+    ) -> T {
         if bytes <= AT_ONCE_BYTES {
             return work();
         }
         let turns = self.turns.of(&owner());
-        let _turn = turns.acquire().await.expect("the semaphore is never closed");
+        let _turn = turns
+            .acquire()
+            .await
+            .expect("the semaphore is never closed");
         beside_other_tasks(work)
     }
 }
 
 /// Runs work on `bytes` of stored keys and values, without turns.
 pub(crate) fn render<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
-    if bytes <= AT_ONCE_BYTES { work() } else { beside_other_tasks(work) }
+    if bytes <= AT_ONCE_BYTES {
+        work()
+    } else {
+        beside_other_tasks(work)
+    }
 }
 
 /// Size of keys with their values in bytes.
 pub(crate) fn bytes_of<'a>(kvs: impl IntoIterator<Item = &'a KeyValue>) -> usize {
-    kvs.into_iter().map(|kv| kv.key.len() + kv.value.len()).sum()
+    kvs.into_iter()
+        .map(|kv| kv.key.len() + kv.value.len())
+        .sum()
 }
 
 #[cfg(test)]
@@ -104,12 +137,21 @@ mod tests {
 
     #[tokio::test]
     async fn large_work_waits_for_the_turns_of_its_own_user() {
-        let rendering = Rendering { turns: KeyedSemaphore::new(1), ..Rendering::default() };
+        let rendering = Rendering {
+            turns: KeyedSemaphore::new(1),
+            ..Rendering::default()
+        };
         let turns = rendering.turns.of(b"tenant busy");
         let _turn = turns.acquire().await.unwrap();
         let runs = |user: &str, bytes| {
-            let caller = Identity { user: user.to_owned(), ..Identity::default() };
-            rendering.run_for(&caller, bytes, || ()).now_or_never().is_some()
+            let caller = Identity {
+                user: user.to_owned(),
+                ..Identity::default()
+            };
+            rendering
+                .run_for(&caller, bytes, || ())
+                .now_or_never()
+                .is_some()
         };
         assert!(!runs("busy", AT_ONCE_BYTES + 1));
         assert!(runs("busy", AT_ONCE_BYTES) && runs("other", AT_ONCE_BYTES + 1));
@@ -119,13 +161,26 @@ mod tests {
     async fn few_streams_of_a_user_read_at_a_time() {
         let rendering = Rendering::default();
         let turn = |user: &str| {
-            let caller = Identity { user: user.to_owned(), ..Identity::default() };
+            let caller = Identity {
+                user: user.to_owned(),
+                ..Identity::default()
+            };
             rendering.turn_to_read(&caller).now_or_never()
         };
-        let turns: Vec<_> = (0..READERS_MAX).flat_map(|_| [turn("busy"), turn("")]).collect();
+        let turns: Vec<_> = (0..READERS_MAX)
+            .flat_map(|_| [turn("busy"), turn("")])
+            .collect();
         assert!(turns.iter().all(Option::is_some) && turn("busy").is_none());
         assert!(turn("other").is_some() && turn("").is_some());
-        let busy = Identity { user: "busy".to_owned(), ..Identity::default() };
-        assert!(rendering.turn_to_read_release(&busy, &Namespace::default()).now_or_never().is_some());
+        let busy = Identity {
+            user: "busy".to_owned(),
+            ..Identity::default()
+        };
+        assert!(
+            rendering
+                .turn_to_read_release(&busy, &Namespace::default())
+                .now_or_never()
+                .is_some()
+        );
     }
 }

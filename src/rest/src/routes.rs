@@ -1,7 +1,8 @@
 //! Routes with their callers. The path and the method of a handler come from its `#[utoipa::path]`.
 //!
-//! The rest of `#[utoipa::path]` is for the description of the API (`openapi/`). Only tests generate that, so only tests depend on `utoipa` and
-//! on the router of `utoipa_axum`. The crate `annotations` replaces both in the program.
+//! The rest of `#[utoipa::path]` is for the description of the API (`openapi/`). Only tests
+//! generate that, so only tests depend on `utoipa` and on the router of `utoipa_axum`. The crate
+//! `annotations` replaces both in the program.
 
 use std::collections::BTreeMap;
 
@@ -30,8 +31,10 @@ pub(crate) type Router = utoipa_axum::router::OpenApiRouter<Rest>;
 #[cfg(test)]
 pub(crate) type Handlers = utoipa_axum::router::UtoipaMethodRouter<Rest>;
 
-/// Reads the fields of a resource in the list of its kind. `None` if the list does not have the resource.
-pub(crate) type ReadFields = fn(ReadAt<'_>, Resource) -> BoxFuture<'_, Result<Option<Map<String, Value>>, node::Error>>;
+/// Reads the fields of a resource in the list of its kind. `None` if the list does not have the
+/// resource.
+pub(crate) type ReadFields =
+    fn(ReadAt<'_>, Resource) -> BoxFuture<'_, Result<Option<Map<String, Value>>, node::Error>>;
 
 /// Routes, the callers of their operations, and the lists among them.
 #[derive(Default)]
@@ -43,7 +46,8 @@ pub(crate) struct Routes {
     pub(crate) work: BTreeMap<String, Work>,
 }
 
-/// The work of the requests of a route, which decides their pace. Without a declaration, reads are costly and writes are light.
+/// The work of the requests of a route, which decides their pace. Without a declaration, reads are
+/// costly and writes are light.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
     /// Reads are light too.
@@ -69,8 +73,16 @@ pub(crate) struct Operation {
 
 impl Operation {
     /// The operation of a handler, from the result of [`operation!`].
-    pub(crate) fn new((method, path, takes_if_lock): (MethodFilter, String, bool), callers: Callers) -> Self {
-        Self { method, path, takes_if_lock, callers }
+    pub(crate) fn new(
+        (method, path, takes_if_lock): (MethodFilter, String, bool),
+        callers: Callers,
+    ) -> Self {
+        Self {
+            method,
+            path,
+            takes_if_lock,
+            callers,
+        }
     }
 }
 
@@ -80,24 +92,31 @@ impl Operations {
         self.find(method, path).map(|operation| operation.callers)
     }
 
-    /// Whether `method` at the route `path` takes the header `If-Lock`. `None` if the route is not an operation of the API.
+    /// Whether `method` at the route `path` takes the header `If-Lock`. `None` if the route is not
+    /// an operation of the API.
     pub(crate) fn takes_if_lock(&self, method: &Method, path: &str) -> Option<bool> {
-        self.find(method, path).map(|operation| operation.takes_if_lock)
+        self.find(method, path)
+            .map(|operation| operation.takes_if_lock)
     }
 
     fn find(&self, method: &Method, path: &str) -> Option<&Operation> {
         let method = MethodFilter::try_from(method.clone()).ok()?;
-        self.0.iter().find(|operation| operation.method == method && operation.path == path)
+        self.0
+            .iter()
+            .find(|operation| operation.method == method && operation.path == path)
     }
 }
 
 #[cfg(test)]
 impl Operations {
-    /// Index of an operation in the order of the routes. Method and route are in the notation of OpenAPI.
+    /// Index of an operation in the order of the routes. Method and route are in the notation of
+    /// OpenAPI.
     pub(crate) fn place(&self, method: &str, route: &str) -> Option<usize> {
         let method = Method::from_bytes(method.to_ascii_uppercase().as_bytes()).ok()?;
         let method = MethodFilter::try_from(method).ok()?;
-        self.0.iter().position(|operation| operation.method == method && operation.path.replace("{*", "{") == route)
+        self.0.iter().position(|operation| {
+            operation.method == method && operation.path.replace("{*", "{") == route
+        })
     }
 }
 
@@ -105,7 +124,10 @@ impl Routes {
     /// Adds the result of [`routes!`].
     pub(crate) fn routes(mut self, (operations, handlers): (Vec<Operation>, Handlers)) -> Self {
         self.operations.0.extend(operations);
-        Self { router: self.router.routes(handlers), ..self }
+        Self {
+            router: self.router.routes(handlers),
+            ..self
+        }
     }
 
     /// Adds the result of [`routes!`], and declares its work.
@@ -115,7 +137,12 @@ impl Routes {
 
     /// Declares the work of all these routes.
     pub(crate) fn all_of(mut self, work: Work) -> Self {
-        self.work.extend(self.operations.0.iter().map(|operation| (operation.path.clone(), work)));
+        self.work.extend(
+            self.operations
+                .0
+                .iter()
+                .map(|operation| (operation.path.clone(), work)),
+        );
         self
     }
 
@@ -124,21 +151,40 @@ impl Routes {
         self.operations.0.extend(other.operations.0);
         self.lists.extend(other.lists);
         self.work.extend(other.work);
-        Self { router: self.router.merge(other.router), ..self }
+        Self {
+            router: self.router.merge(other.router),
+            ..self
+        }
     }
 
     /// Adds the routes of `other` below `prefix`.
     pub(crate) fn nest(mut self, prefix: &str, other: Self) -> Self {
-        let nested = |operation: Operation| Operation { path: format!("{prefix}{}", operation.path), ..operation };
-        self.operations.0.extend(other.operations.0.into_iter().map(nested));
+        let nested = |operation: Operation| Operation {
+            path: format!("{prefix}{}", operation.path),
+            ..operation
+        };
+        self.operations
+            .0
+            .extend(other.operations.0.into_iter().map(nested));
         self.lists.extend(other.lists);
-        self.work.extend(other.work.into_iter().map(|(path, work)| (format!("{prefix}{path}"), work)));
-        Self { router: self.router.nest(prefix, other.router), ..self }
+        self.work.extend(
+            other
+                .work
+                .into_iter()
+                .map(|(path, work)| (format!("{prefix}{path}"), work)),
+        );
+        Self {
+            router: self.router.nest(prefix, other.router),
+            ..self
+        }
     }
 
     /// Lets `add` put routes into the router that are not operations of the API.
     pub(crate) fn with(self, add: impl FnOnce(Router) -> Router) -> Self {
-        Self { router: add(self.router), ..self }
+        Self {
+            router: add(self.router),
+            ..self
+        }
     }
 }
 
@@ -165,10 +211,13 @@ pub(crate) mod described {
     /// The method and the path that `P` describes, and whether its parameters include `If-Lock`.
     pub(crate) fn operation_of<P: utoipa::Path>() -> (MethodFilter, String, bool) {
         let methods = P::methods();
-        let [method] = &methods[..] else { unreachable!("a handler serves one method") };
+        let [method] = &methods[..] else {
+            unreachable!("a handler serves one method")
+        };
         let parameters = P::operation().parameters.unwrap_or_default();
-        let takes_if_lock =
-            parameters.iter().any(|parameter| matches!(parameter, RefOr::T(known) if known.name == "If-Lock"));
+        let takes_if_lock = parameters
+            .iter()
+            .any(|parameter| matches!(parameter, RefOr::T(known) if known.name == "If-Lock"));
         (method.to_method_filter(), P::path(), takes_if_lock)
     }
 
@@ -207,7 +256,11 @@ mod plain {
     /// The method and the path of a handler, and whether it takes `If-Lock`.
     macro_rules! operation {
         ($module:ident::$handler:ident) => {
-            ($module::$handler::METHOD, $module::$handler::PATH.to_owned(), $module::$handler::TAKES_IF_LOCK)
+            (
+                $module::$handler::METHOD,
+                $module::$handler::PATH.to_owned(),
+                $module::$handler::TAKES_IF_LOCK,
+            )
         };
     }
     pub(crate) use operation;

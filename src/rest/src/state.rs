@@ -1,4 +1,5 @@
-//! State that all routes share: the handle of the member, the data that this API keeps between requests, and reads at one revision.
+//! State that all routes share: the handle of the member, the data that this API keeps between
+//! requests, and reads at one revision.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -30,7 +31,8 @@ const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
 /// State that all routes share. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Rest {
-    /// The member. Some routes replace it by a handle whose writes depend on the request's conditions.
+    /// The member. Some routes replace it by a handle whose writes depend on the request's
+    /// conditions.
     pub(crate) handle: Handle,
     pub(crate) shared: Arc<Shared>,
 }
@@ -83,12 +85,19 @@ impl Rest {
 
     /// The cursor of everything up to `revision`.
     pub(crate) fn cursor(&self, revision: Revision) -> Cursor {
-        Cursor { epoch: self.epoch(), revision }
+        Cursor {
+            epoch: self.epoch(),
+            revision,
+        }
     }
 
     /// Reads of `caller` at `revision`.
     pub(crate) fn at<'a>(&'a self, caller: &'a Identity, revision: Revision) -> ReadAt<'a> {
-        ReadAt { rest: self, caller, revision }
+        ReadAt {
+            rest: self,
+            caller,
+            revision,
+        }
     }
 
     /// Reads of `caller` at the newest revision of this member.
@@ -102,10 +111,14 @@ impl Rest {
         caller: &Identity,
         lines: impl Iterator<Item = &'a Bytes>,
     ) -> Result<(), Problem> {
-        self.handle.locks().check_lines(caller, lines).map_err(Problem::of_claims)
+        self.handle
+            .locks()
+            .check_lines(caller, lines)
+            .map_err(Problem::of_claims)
     }
 
-    /// Counts the `bytes` that a stream keeps, as followed keys of its user in the namespace of `key`. A few bytes need no reservation, because the request counts for them.
+    /// Counts the `bytes` that a stream keeps, as followed keys of its user in the namespace of
+    /// `key`. A few bytes need no reservation, because the request counts for them.
     pub(crate) fn count_kept(
         &self,
         caller: &Identity,
@@ -113,12 +126,18 @@ impl Rest {
         bytes: usize,
     ) -> Result<Option<MemoryReservation>, Error> {
         (bytes > UNCOUNTED_BYTES_MAX)
-            .then(|| self.handle.reserve_followed(caller, node::namespace_or_folder(key), bytes))
+            .then(|| {
+                self.handle
+                    .reserve_followed(caller, node::namespace_or_folder(key), bytes)
+            })
             .transpose()
     }
 
     /// Waits for `answer`, unless the member stops before. Dropping `answer` cancels its operation.
-    pub(crate) async fn unless_stopping<T>(&self, answer: impl Future<Output = T>) -> Result<T, Problem> {
+    pub(crate) async fn unless_stopping<T>(
+        &self,
+        answer: impl Future<Output = T>,
+    ) -> Result<T, Problem> {
         let mut draining = self.draining.clone();
         tokio::select! {
             answer = answer => Ok(answer),
@@ -128,9 +147,13 @@ impl Rest {
 }
 
 impl ReadAt<'_> {
-    /// Reads a range. Lets other tasks run after a large answer, because a request can read thousands of records.
+    /// Reads a range. Lets other tasks run after a large answer, because a request can read
+    /// thousands of records.
     pub(crate) async fn range(self, range: RangeRequest) -> Result<RangeResponse, Error> {
-        let range = RangeRequest { serializable: true, ..range.at(self.revision) };
+        let range = RangeRequest {
+            serializable: true,
+            ..range.at(self.revision)
+        };
         let read = self.rest.handle.range(self.caller, range).await?;
         if bytes_of(&read.kvs) > AT_ONCE_BYTES {
             yield_now().await;
@@ -140,12 +163,19 @@ impl ReadAt<'_> {
 
     /// Reads a key, if it exists.
     pub(crate) async fn key(self, key: Bytes) -> Result<Option<KeyValue>, Error> {
-        Ok(self.range(RangeRequest::new(KeyRange::Single(key))).await?.kvs.pop())
+        Ok(self
+            .range(RangeRequest::new(KeyRange::Single(key)))
+            .await?
+            .kvs
+            .pop())
     }
 
     /// Counts the keys with `prefix`.
     pub(crate) async fn count(self, prefix: Bytes) -> Result<i64, Error> {
-        let keys = RangeRequest { count_only: true, ..RangeRequest::new(KeyRange::prefix(prefix)) };
+        let keys = RangeRequest {
+            count_only: true,
+            ..RangeRequest::new(KeyRange::prefix(prefix))
+        };
         Ok(self.range(keys).await?.count)
     }
 }

@@ -1,4 +1,5 @@
-//! Cost of subschemas, and size of values. They determine the time and the memory that the library needs.
+//! Cost of subschemas, and size of values. They determine the time and the memory that the library
+//! needs.
 
 use serde_json::{Map, Value};
 
@@ -26,7 +27,8 @@ const SEARCH_COMPARISONS: usize = 8;
 /// Bytes of an element's index in a path.
 pub(crate) const PLACE_BYTES: usize = 7;
 
-/// Keywords with one subschema, in addition to [`OF_SUBSCHEMAS`]. The library copies the values of all other keywords.
+/// Keywords with one subschema, in addition to [`OF_SUBSCHEMAS`]. The library copies the values of
+/// all other keywords.
 const OF_SUBSCHEMA: [&str; 10] = [
     "items",
     "contains",
@@ -41,7 +43,11 @@ const OF_SUBSCHEMA: [&str; 10] = [
 ];
 
 /// Keywords for which a single violation names all parts of a value.
-const CLOSING: [&str; 3] = ["additionalProperties", "unevaluatedProperties", "unevaluatedItems"];
+const CLOSING: [&str; 3] = [
+    "additionalProperties",
+    "unevaluatedProperties",
+    "unevaluatedItems",
+];
 
 /// The cost of a subschema.
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,7 +73,13 @@ pub(crate) struct SubschemaCost {
 impl SubschemaCost {
     /// Returns the cost without patterns. Of the copies, it includes only that of `const`.
     pub(crate) fn of(schema: &Map<String, Value>) -> Self {
-        let listed = |names: &[&str]| -> usize { names.iter().filter_map(|name| schema.get(*name)).map(size).sum() };
+        let listed = |names: &[&str]| -> usize {
+            names
+                .iter()
+                .filter_map(|name| schema.get(*name))
+                .map(size)
+                .sum()
+        };
         let is_false = |value: &Value| *value == Value::Bool(false);
         let refuses_parts = |(name, value): (&String, &Value)| match value {
             Value::Object(members) => members.values().any(is_false),
@@ -82,16 +94,24 @@ impl SubschemaCost {
             is_unique: schema.get("uniqueItems") == Some(&Value::Bool(true)),
             violations: schema.len() + required,
             is_of_parts: schema.contains_key("propertyNames") || schema.iter().any(refuses_parts),
-            has_unevaluated: schema.contains_key("unevaluatedProperties") || schema.contains_key("unevaluatedItems"),
+            has_unevaluated: schema.contains_key("unevaluatedProperties")
+                || schema.contains_key("unevaluatedItems"),
             ..Self::default()
         }
     }
 
     /// Adds the copies that the library makes of the subschema, whose parts are wrapped now.
     pub(crate) fn with_copies_of(self, wrapped: &Map<String, Value>) -> Self {
-        let is_copied = |name: &str| !OF_SUBSCHEMAS.contains(&name) && !OF_SUBSCHEMA.contains(&name);
-        let copies = wrapped.iter().filter(|(name, _)| is_copied(name)).map(|(_, value)| memory(value));
-        Self { copied: self.copied + copies.sum::<usize>(), ..self }
+        let is_copied =
+            |name: &str| !OF_SUBSCHEMAS.contains(&name) && !OF_SUBSCHEMA.contains(&name);
+        let copies = wrapped
+            .iter()
+            .filter(|(name, _)| is_copied(name))
+            .map(|(_, value)| memory(value));
+        Self {
+            copied: self.copied + copies.sum::<usize>(),
+            ..self
+        }
     }
 
     /// Memory in bytes that the library needs for the subschema at a path of `path` bytes.
@@ -99,8 +119,9 @@ impl SubschemaCost {
         path.saturating_mul(self.paths).saturating_add(self.copied)
     }
 
-    /// Comparisons with which the library searches the `earlier` compiled copies of the subschema and of its parts. It
-    /// searches again for each of the `enclosing` subschemas that [have unevaluated parts](Self::has_unevaluated).
+    /// Comparisons with which the library searches the `earlier` compiled copies of the subschema
+    /// and of its parts. It searches again for each of the `enclosing` subschemas that [have
+    /// unevaluated parts](Self::has_unevaluated).
     pub(crate) fn comparisons(&self, earlier: usize, enclosing: usize) -> usize {
         let repeats = enclosing.saturating_sub(1);
         (earlier + repeats * (earlier + SEARCH_COMPARISONS)).saturating_mul(self.paths)
@@ -108,16 +129,30 @@ impl SubschemaCost {
 
     /// Steps to apply the subschema to a value.
     pub(crate) fn steps(&self, value: &Value) -> usize {
-        let looked_at = if self.is_unique { size(value) } else { width(value) };
-        let compared = if self.states > 0 { text_bytes(value).saturating_mul(self.states) / STATES_OF_STEP } else { 0 };
+        let looked_at = if self.is_unique {
+            size(value)
+        } else {
+            width(value)
+        };
+        let compared = if self.states > 0 {
+            text_bytes(value).saturating_mul(self.states) / STATES_OF_STEP
+        } else {
+            0
+        };
         (STEPS_OF_SUBSCHEMA + self.own + looked_at).saturating_add(compared)
     }
 
-    /// Maximum memory in bytes for the violations of a value. The library stores the path of each, and copies the value
-    /// for many of them.
+    /// Maximum memory in bytes for the violations of a value. The library stores the path of each,
+    /// and copies the value for many of them.
     pub(crate) fn violations_bytes(&self, value: &Value, longest_path: usize) -> usize {
-        let count = if self.is_of_parts { self.violations + width(value) } else { self.violations };
-        count.saturating_mul(longest_path + memory(value)).saturating_add(self.copied)
+        let count = if self.is_of_parts {
+            self.violations + width(value)
+        } else {
+            self.violations
+        };
+        count
+            .saturating_mul(longest_path + memory(value))
+            .saturating_add(self.copied)
     }
 }
 
@@ -134,7 +169,9 @@ fn width(value: &Value) -> usize {
 /// Number of values: this one and all values in it.
 fn size(value: &Value) -> usize {
     1 + match value {
-        Value::Object(members) => members.values().map(size).sum::<usize>() + text_bytes(value) / BYTES_OF_STEP,
+        Value::Object(members) => {
+            members.values().map(size).sum::<usize>() + text_bytes(value) / BYTES_OF_STEP
+        }
         Value::Array(values) => values.iter().map(size).sum::<usize>(),
         value => width(value),
     }
@@ -162,8 +199,14 @@ fn memory(value: &Value) -> usize {
 /// Bytes of the longest path into a value.
 pub(crate) fn longest_path(value: &Value) -> usize {
     let longest = match value {
-        Value::Object(members) => members.iter().map(|(name, value)| 1 + name.len() + longest_path(value)).max(),
-        Value::Array(values) => values.iter().map(|value| PLACE_BYTES + longest_path(value)).max(),
+        Value::Object(members) => members
+            .iter()
+            .map(|(name, value)| 1 + name.len() + longest_path(value))
+            .max(),
+        Value::Array(values) => values
+            .iter()
+            .map(|value| PLACE_BYTES + longest_path(value))
+            .max(),
         Value::String(_) | Value::Null | Value::Bool(_) | Value::Number(_) => None,
     };
     longest.unwrap_or(0)

@@ -1,4 +1,5 @@
-//! DNS SRV records (RFC 2782), by which a domain names the members of a cluster. The records have etcd's names.
+//! DNS SRV records (RFC 2782), by which a domain names the members of a cluster. The records have
+//! etcd's names.
 //!
 //! This crate only looks records up. The caller decides how to use an answer, or its absence.
 

@@ -29,8 +29,14 @@ pub(crate) enum Answer {
 pub(crate) fn question(id: u16, name: &str) -> io::Result<Vec<u8>> {
     let mut packet = Packet::new_query(id);
     packet.set_flags(PacketFlag::RECURSION_DESIRED);
-    let name = Name::new(name).map_err(|_| io::Error::other("it is not a name that DNS could know"))?;
-    packet.questions.push(Question::new(name, TYPE::SRV.into(), CLASS::IN.into(), false));
+    let name =
+        Name::new(name).map_err(|_| io::Error::other("it is not a name that DNS could know"))?;
+    packet.questions.push(Question::new(
+        name,
+        TYPE::SRV.into(),
+        CLASS::IN.into(),
+        false,
+    ));
     packet.build_bytes_vec().map_err(io::Error::other)
 }
 
@@ -51,10 +57,18 @@ pub(crate) fn read(answer: &[u8], id: u16) -> io::Result<Answer> {
     let target = |data: &RData<'_>| match data {
         RData::SRV(srv) => {
             let host = srv.target.to_string().to_ascii_lowercase();
-            Some(Target { priority: srv.priority, host, port: srv.port })
+            Some(Target {
+                priority: srv.priority,
+                host,
+                port: srv.port,
+            })
         }
         _ => None,
     };
-    let targets: Vec<_> = packet.answers.iter().filter_map(|record| target(&record.rdata)).collect();
+    let targets: Vec<_> = packet
+        .answers
+        .iter()
+        .filter_map(|record| target(&record.rdata))
+        .collect();
     Ok(Answer::Targets((!targets.is_empty()).then_some(targets)))
 }

@@ -1,5 +1,5 @@
-//! Queries for SRV records to name servers: those of this machine, or a given one. The operating system's lookup of
-//! hosts does not support them.
+//! Queries for SRV records to name servers: those of this machine, or a given one. The operating
+//! system's lookup of hosts does not support them.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -49,15 +49,23 @@ impl Resolver {
     ///
     /// The machine's settings cannot be read.
     pub fn of_machine() -> Result<Self, LookupError> {
-        let failed = |reason: String| LookupError { name: SETTINGS.to_owned(), reason };
+        let failed = |reason: String| LookupError {
+            name: SETTINGS.to_owned(),
+            reason,
+        };
         let text = match std::fs::read(SETTINGS) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             read => read.map_err(|error| failed(error.to_string()))?,
         };
-        let settings = resolv_conf::Config::parse(text).map_err(|error| failed(error.to_string()))?;
+        let settings =
+            resolv_conf::Config::parse(text).map_err(|error| failed(error.to_string()))?;
         let address = |server: resolv_conf::ScopedIp| SocketAddr::new(server.into(), PORT);
         Ok(Self {
-            servers: settings.get_nameservers_or_local().into_iter().map(address).collect(),
+            servers: settings
+                .get_nameservers_or_local()
+                .into_iter()
+                .map(address)
+                .collect(),
             search: settings.get_last_search_or_domain().cloned().collect(),
             timeout: Duration::from_secs(settings.timeout.max(1).into()),
             rounds: settings.attempts.max(1),
@@ -67,21 +75,35 @@ impl Resolver {
     /// Uses only the name server at `address`.
     #[must_use]
     pub fn at(address: SocketAddr) -> Self {
-        Self { servers: vec![address], search: Vec::new(), timeout: Duration::from_secs(5), rounds: 2 }
+        Self {
+            servers: vec![address],
+            search: Vec::new(),
+            timeout: Duration::from_secs(5),
+            rounds: 2,
+        }
     }
 
-    /// Returns the URLs of a service's members, in the order of their priorities. The list is empty if the domain
-    /// declares that it has no such service.
+    /// Returns the URLs of a service's members, in the order of their priorities. The list is empty
+    /// if the domain declares that it has no such service.
     ///
     /// # Errors
     ///
     /// There are no such records, or no name server answers.
-    pub async fn urls(&self, service: &Service, scheme: Scheme) -> Result<Vec<String>, LookupError> {
+    pub async fn urls(
+        &self,
+        service: &Service,
+        scheme: Scheme,
+    ) -> Result<Vec<String>, LookupError> {
         let name = service.record(scheme);
-        let mut targets = self.targets(&name).await.map_err(|reason| LookupError { name, reason })?;
+        let mut targets = self
+            .targets(&name)
+            .await
+            .map_err(|reason| LookupError { name, reason })?;
         targets.sort();
         let there = targets.into_iter().filter(|target| !target.host.is_empty());
-        Ok(there.map(|Target { host, port, .. }| format!("{}://{host}:{port}", scheme.text())).collect())
+        Ok(there
+            .map(|Target { host, port, .. }| format!("{}://{host}:{port}", scheme.text()))
+            .collect())
     }
 
     async fn targets(&self, name: &str) -> Result<Vec<Target>, String> {
@@ -89,7 +111,10 @@ impl Resolver {
             return Ok(targets);
         }
         let search = self.search.iter().filter(|_| !name.ends_with('.'));
-        for domain in search.map(|domain| domain.trim_matches('.')).filter(|domain| !domain.is_empty()) {
+        for domain in search
+            .map(|domain| domain.trim_matches('.'))
+            .filter(|domain| !domain.is_empty())
+        {
             if let Some(targets) = self.ask(&format!("{name}.{domain}")).await? {
                 return Ok(targets);
             }
@@ -97,8 +122,8 @@ impl Resolver {
         Err("no such host".to_owned())
     }
 
-    /// Returns the answer of the first server that has one: the targets of the service, or `None` if there are no such
-    /// records.
+    /// Returns the answer of the first server that has one: the targets of the service, or `None`
+    /// if there are no such records.
     async fn ask(&self, name: &str) -> Result<Option<Vec<Target>>, String> {
         let mut reason = "there is no name server".to_owned();
         for server in (0..self.rounds).flat_map(|_| &self.servers) {
@@ -117,7 +142,11 @@ async fn exchange(server: SocketAddr, name: &str) -> io::Result<Option<Vec<Targe
     // An attacker that cannot see the query has to guess this id, and the port.
     let id = rand::random();
     let question = question(id, name)?;
-    let own: IpAddr = if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let own: IpAddr = if server.is_ipv4() {
+        Ipv4Addr::UNSPECIFIED.into()
+    } else {
+        Ipv6Addr::UNSPECIFIED.into()
+    };
     let socket = UdpSocket::bind((own, 0)).await?;
     socket.connect(server).await?;
     socket.send(&question).await?;
@@ -132,11 +161,15 @@ async fn exchange(server: SocketAddr, name: &str) -> io::Result<Option<Vec<Targe
     }
     let mut stream = TcpStream::connect(server).await?;
     let length = u16::try_from(question.len()).map_err(io::Error::other)?;
-    stream.write_all(&[&length.to_be_bytes()[..], &question].concat()).await?;
+    stream
+        .write_all(&[&length.to_be_bytes()[..], &question].concat())
+        .await?;
     let length = stream.read_u16().await?.into();
     stream.read_exact(&mut answer[..length]).await?;
     match read(&answer[..length], id)? {
         Answer::Targets(targets) => Ok(targets),
-        Answer::Truncated | Answer::Unrelated => Err(io::Error::other("an answer to something else")),
+        Answer::Truncated | Answer::Unrelated => {
+            Err(io::Error::other("an answer to something else"))
+        }
     }
 }

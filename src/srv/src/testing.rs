@@ -1,4 +1,5 @@
-//! Name server for tests, with fixed records, on a free port of the loopback. It runs until the runtime ends.
+//! Name server for tests, with fixed records, on a free port of the loopback. It runs until the
+//! runtime ends.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -22,10 +23,14 @@ pub type Record<'a> = (&'a str, u16, &'a str, u16);
 ///
 /// There is no free port.
 pub async fn name_server(records: &[Record<'_>]) -> SocketAddr {
-    let own = |(name, priority, host, port): &Record<'_>| ((*name).to_owned(), *priority, (*host).to_owned(), *port);
+    let own = |(name, priority, host, port): &Record<'_>| {
+        ((*name).to_owned(), *priority, (*host).to_owned(), *port)
+    };
     let records: Arc<[_]> = records.iter().map(own).collect();
     let (listener, socket) = loop {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+            .await
+            .expect("a free port");
         // Another process may use the same port for datagrams.
         if let Ok(socket) = UdpSocket::bind(listener.local_addr().expect("an address")).await {
             break (listener, socket);
@@ -36,9 +41,15 @@ pub async fn name_server(records: &[Record<'_>]) -> SocketAddr {
     tokio::spawn(async move {
         let mut question = [0; DATAGRAM_BYTES_MAX];
         while let Ok((length, from)) = socket.recv_from(&mut question).await {
-            let Some(whole) = answer(&question[..length], &known, false) else { continue };
+            let Some(whole) = answer(&question[..length], &known, false) else {
+                continue;
+            };
             let is_too_long = whole.len() > DATAGRAM_BYTES_MAX;
-            let sent = if is_too_long { answer(&question[..length], &known, true) } else { Some(whole) };
+            let sent = if is_too_long {
+                answer(&question[..length], &known, true)
+            } else {
+                Some(whole)
+            };
             // The client may be gone.
             let _ = socket.send_to(&sent.unwrap_or_default(), from).await;
         }
@@ -47,22 +58,40 @@ pub async fn name_server(records: &[Record<'_>]) -> SocketAddr {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut question = vec![0; stream.read_u16().await.unwrap_or_default().into()];
             let _ = stream.read_exact(&mut question).await;
-            let Some(answer) = answer(&question, &records, false) else { continue };
+            let Some(answer) = answer(&question, &records, false) else {
+                continue;
+            };
             let length = u16::try_from(answer.len()).expect("few records");
-            let _ = stream.write_all(&[&length.to_be_bytes()[..], &answer].concat()).await;
+            let _ = stream
+                .write_all(&[&length.to_be_bytes()[..], &answer].concat())
+                .await;
         }
     });
     address
 }
 
-fn answer(question: &[u8], records: &[(String, u16, String, u16)], is_cut: bool) -> Option<Vec<u8>> {
+fn answer(
+    question: &[u8],
+    records: &[(String, u16, String, u16)],
+    is_cut: bool,
+) -> Option<Vec<u8>> {
     let mut packet = Packet::parse(question).ok()?.into_reply();
     let asked = packet.questions.first()?.qname.to_string();
     let named = records.iter().filter(|(name, ..)| *name == asked);
     for (name, priority, host, port) in named.clone().filter(|_| !is_cut) {
-        let srv = SRV { priority: *priority, weight: 0, port: *port, target: Name::new_unchecked(host) };
+        let srv = SRV {
+            priority: *priority,
+            weight: 0,
+            port: *port,
+            target: Name::new_unchecked(host),
+        };
         let name = Name::new_unchecked(name);
-        packet.answers.push(ResourceRecord::new(name, CLASS::IN, TTL_SECS, RData::SRV(srv)));
+        packet.answers.push(ResourceRecord::new(
+            name,
+            CLASS::IN,
+            TTL_SECS,
+            RData::SRV(srv),
+        ));
     }
     if is_cut {
         packet.set_flags(PacketFlag::TRUNCATION);

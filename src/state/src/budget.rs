@@ -1,7 +1,9 @@
-//! The work that one command of a user other than root may cause. All other writes wait for this work.
+//! The work that one command of a user other than root may cause. All other writes wait for this
+//! work.
 //!
-//! Its guards, the checks of its rights to leases, its reads, its deletes and the leases that end with it all spend the same budget. So a client cannot add
-//! up the limits of these parts. The unit is the cost of reading a key with a short value.
+//! Its guards, the checks of its rights to leases, its reads, its deletes and the leases that end
+//! with it all spend the same budget. So a client cannot add up the limits of these parts. The unit
+//! is the cost of reading a key with a short value.
 
 use std::cell::Cell;
 
@@ -9,30 +11,35 @@ use model::{KeyValue, Rejection};
 
 use crate::DataSize;
 
-/// Maximum cost of the reads of one command: about half a second, during which no other write is applied.
+/// Maximum cost of the reads of one command: about half a second, during which no other write is
+/// applied.
 pub(crate) const COST_MAX: usize = if cfg!(test) { 1_000 } else { 500_000 };
 
-/// The budget of one command. Members estimate the size of a write before they propose it. The budget stops writes that the
-/// estimate misses.
+/// The budget of one command. Members estimate the size of a write before they propose it. The
+/// budget stops writes that the estimate misses.
 pub(crate) const COMMAND_COST_MAX: usize = COST_MAX - COST_MAX / 5;
 
-/// Cost of each unit of a line's weight. The member reads the key, and also sorts it into the index.
+/// Cost of each unit of a line's weight. The member reads the key, and also sorts it into the
+/// index.
 pub(crate) const LINE_COST: usize = 2;
 
-/// Cost of each line in addition to that of its keys: it searches each table of the store. The largest lock set has 192 lines, and one
-/// of them can have 100,000 claims.
+/// Cost of each line in addition to that of its keys: it searches each table of the store. The
+/// largest lock set has 192 lines, and one of them can have 100,000 claims.
 pub(crate) const LINE_SEARCH_COST: usize = if cfg!(test) { 4 } else { 250 };
 
 /// Cost of each unit of the [weight](crate::DataSize::weight) of deleted data.
 pub(crate) const DELETE_COST: usize = 3;
 
-/// Number of bytes of a key in a deleted range that add 1 to its cost. The member compares the key many times, and copies it into its indexes.
+/// Number of bytes of a key in a deleted range that add 1 to its cost. The member compares the key
+/// many times, and copies it into its indexes.
 const DELETED_KEY_BYTES: usize = 48;
 
-/// Number of bytes of a deleted value that add 1 to its cost. They count only below a whole KiB, which the weight omits.
+/// Number of bytes of a deleted value that add 1 to its cost. They count only below a whole KiB,
+/// which the weight omits.
 const DELETED_VALUE_BYTES: usize = 256;
 
-/// Further cost of a deleted key that is on a lease. The lease has an index of its keys, and a record in the store for each.
+/// Further cost of a deleted key that is on a lease. The lease has an index of its keys, and a
+/// record in the store for each.
 const DETACH_COST: usize = 5;
 
 /// Cost of each key that the check of the rights to a lease examines.
@@ -66,14 +73,19 @@ impl Budget {
 
     /// Counts a key of a deleted range.
     pub(crate) fn spend_on_deleting(&self, deleted: &KeyValue) {
-        let for_bytes = deleted.key.len() / DELETED_KEY_BYTES + deleted.value.len() % 1024 / DELETED_VALUE_BYTES;
+        let for_bytes = deleted.key.len() / DELETED_KEY_BYTES
+            + deleted.value.len() % 1024 / DELETED_VALUE_BYTES;
         self.spend(DELETE_COST * DataSize::of(deleted).units() + for_bytes);
         self.spend_on_detaching(deleted);
     }
 
     /// Counts the removal of a deleted key from its lease, if it has one.
     pub(crate) fn spend_on_detaching(&self, deleted: &KeyValue) {
-        self.spend(if deleted.lease.is_some() { DETACH_COST } else { 0 });
+        self.spend(if deleted.lease.is_some() {
+            DETACH_COST
+        } else {
+            0
+        });
     }
 
     /// Counts a key that the check of the rights to a lease examines.
@@ -87,6 +99,10 @@ impl Budget {
 
     /// Refuses a command that has used up its budget.
     pub(crate) const fn check(&self) -> Result<(), Rejection> {
-        if self.left() == 0 { Err(Rejection::RequestTooLarge) } else { Ok(()) }
+        if self.left() == 0 {
+            Err(Rejection::RequestTooLarge)
+        } else {
+            Ok(())
+        }
     }
 }

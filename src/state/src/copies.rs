@@ -17,12 +17,15 @@ const SMALL_ENTRY_BYTES: usize = 1024;
 /// Largest ratio of the size of any other entry to that of a key or a value that shares its memory.
 const ENTRY_RATIO_MAX: usize = 4;
 
-/// Copies the keys and values that are a small part of their log entry. Limits of memory count only their length, but each keeps the whole entry.
+/// Copies the keys and values that are a small part of their log entry. Limits of memory count only
+/// their length, but each keeps the whole entry.
 pub(crate) fn detach_from_entry(events: &mut [Event], entry_bytes: usize) {
     if entry_bytes <= SMALL_ENTRY_BYTES {
         return;
     }
-    let puts = events.iter_mut().filter(|event| event.kind == EventKind::Put);
+    let puts = events
+        .iter_mut()
+        .filter(|event| event.kind == EventKind::Put);
     for part in puts.flat_map(|event| [&mut event.kv.key, &mut event.kv.value]) {
         if part.len() < entry_bytes / ENTRY_RATIO_MAX {
             *part = Bytes::copy_from_slice(part);
@@ -30,7 +33,8 @@ pub(crate) fn detach_from_entry(events: &mut [Event], entry_bytes: usize) {
     }
 }
 
-/// Copies many short byte strings in few allocations. Use it for strings that are dropped together: each one keeps the memory of its neighbours.
+/// Copies many short byte strings in few allocations. Use it for strings that are dropped together:
+/// each one keeps the memory of its neighbours.
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
     block: BytesMut,
@@ -53,7 +57,11 @@ impl Copies {
 
     /// Copies key and value.
     pub(crate) fn copy_kv(&mut self, kv: KeyValue) -> KeyValue {
-        KeyValue { key: self.copy(&kv.key), value: self.copy(&kv.value), ..kv }
+        KeyValue {
+            key: self.copy(&kv.key),
+            value: self.copy(&kv.value),
+            ..kv
+        }
     }
 }
 
@@ -63,11 +71,16 @@ mod tests {
 
     #[test]
     fn copies_are_equal_and_most_share_an_allocation() {
-        let strings: Vec<Vec<u8>> = (0..3000_usize).map(|number| vec![number.to_le_bytes()[0]; number % 700]).collect();
+        let strings: Vec<Vec<u8>> = (0..3000_usize)
+            .map(|number| vec![number.to_le_bytes()[0]; number % 700])
+            .collect();
         let mut copies = Copies::default();
         let copied: Vec<Bytes> = strings.iter().map(|string| copies.copy(string)).collect();
         assert!(copied == strings);
-        let neighbours = copied.windows(2).filter(|pair| pair[0].as_ptr_range().end == pair[1].as_ptr()).count();
+        let neighbours = copied
+            .windows(2)
+            .filter(|pair| pair[0].as_ptr_range().end == pair[1].as_ptr())
+            .count();
         assert!(neighbours > 2000, "{neighbours}");
     }
 }

@@ -1,4 +1,5 @@
-//! The amount of data in a range or on a lease, so that members can refuse writes that read too much.
+//! The amount of data in a range or on a lease, so that members can refuse writes that read too
+//! much.
 
 use std::iter::Sum;
 use std::ops::{Add, Sub};
@@ -8,12 +9,16 @@ use model::{Event, EventKind, KeyValue};
 /// Length in bytes up to which a key costs no more than a value.
 const SHORT_KEY_BYTES: usize = 256;
 
-/// Number of bytes of a value that cost as much as each further byte of a key. Members compare a key often, and copy it into several indexes.
+/// Number of bytes of a value that cost as much as each further byte of a key. Members compare a
+/// key often, and copy it into several indexes.
 const LONG_KEY_FACTOR: usize = 8;
 
-/// The size of a key with its value in bytes, as all limits for work count it: a long key counts several times.
+/// The size of a key with its value in bytes, as all limits for work count it: a long key counts
+/// several times.
 pub(crate) fn counted_bytes(kv: &KeyValue) -> usize {
-    kv.key.len() + kv.value.len() + kv.key.len().saturating_sub(SHORT_KEY_BYTES) * (LONG_KEY_FACTOR - 1)
+    kv.key.len()
+        + kv.value.len()
+        + kv.key.len().saturating_sub(SHORT_KEY_BYTES) * (LONG_KEY_FACTOR - 1)
 }
 
 /// An amount of keys with their values.
@@ -21,20 +26,22 @@ pub(crate) fn counted_bytes(kv: &KeyValue) -> usize {
 pub struct DataSize {
     /// Number of keys.
     pub keys: i64,
-    /// Sizes of the keys with their values in KiB. A long key counts several times. Each size is rounded down, so most writes of existing
-    /// keys change nothing.
+    /// Sizes of the keys with their values in KiB. A long key counts several times. Each size is
+    /// rounded down, so most writes of existing keys change nothing.
     pub kib: i64,
 }
 
 impl DataSize {
-    /// Maximum [weight](Self::weight) of a small lease. Many of them can end together without a noticeable delay for other clients.
+    /// Maximum [weight](Self::weight) of a small lease. Many of them can end together without a
+    /// noticeable delay for other clients.
     pub const SMALL_LEASE_WEIGHT_MAX: i64 = 64;
 
-    /// Maximum [`Self::kib`] of one write, and of one lease, for users other than root. Members write such data up to three times.
+    /// Maximum [`Self::kib`] of one write, and of one lease, for users other than root. Members
+    /// write such data up to three times.
     pub const USER_KIB_MAX: i64 = if cfg!(test) { 500 } else { 100_000 };
 
-    /// Maximum [`Self::keys`] of a lease to which a user other than root attaches keys. The end of the lease reads them one by one.
-    /// Each key can lie in another block of the store.
+    /// Maximum [`Self::keys`] of a lease to which a user other than root attaches keys. The end of
+    /// the lease reads them one by one. Each key can lie in another block of the store.
     pub const USER_LEASE_KEYS_MAX: i64 = if cfg!(test) { 500 } else { 5_000 };
 
     /// Duration of the work with this data: one for each key, and one for each KiB of large values.
@@ -51,13 +58,20 @@ impl DataSize {
     /// The size of one key with its value.
     #[must_use]
     pub fn of(kv: &KeyValue) -> Self {
-        Self { keys: 1, kib: (counted_bytes(kv) / 1024) as i64 }
+        Self {
+            keys: 1,
+            kib: (counted_bytes(kv) / 1024) as i64,
+        }
     }
 
     /// The change of the live data by an event.
     #[must_use]
     pub fn step(event: &Event) -> Self {
-        let after = if event.kind == EventKind::Put { Self::of(&event.kv) } else { Self::default() };
+        let after = if event.kind == EventKind::Put {
+            Self::of(&event.kv)
+        } else {
+            Self::default()
+        };
         after - event.previous.as_ref().map(Self::of).unwrap_or_default()
     }
 }
@@ -67,7 +81,10 @@ impl Add for DataSize {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        Self { keys: self.keys.wrapping_add(other.keys), kib: self.kib.wrapping_add(other.kib) }
+        Self {
+            keys: self.keys.wrapping_add(other.keys),
+            kib: self.kib.wrapping_add(other.kib),
+        }
     }
 }
 
@@ -75,7 +92,10 @@ impl Sub for DataSize {
     type Output = Self;
 
     fn sub(self, other: Self) -> Self {
-        Self { keys: self.keys.wrapping_sub(other.keys), kib: self.kib.wrapping_sub(other.kib) }
+        Self {
+            keys: self.keys.wrapping_sub(other.keys),
+            kib: self.kib.wrapping_sub(other.kib),
+        }
     }
 }
 

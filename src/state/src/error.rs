@@ -5,16 +5,17 @@ use std::path::PathBuf;
 use model::{LogId, Rejection, UnsupportedLevel};
 use thiserror::Error;
 
-/// A local failure: of the disk, of damaged data, or of a wrong call. It is never an outcome of a command. End the
-/// process: the machine may have applied a part of a group and must not be used again.
+/// A local failure: of the disk, of damaged data, or of a wrong call. It is never an outcome of a
+/// command. End the process: the machine may have applied a part of a group and must not be used
+/// again.
 #[derive(Debug, Error)]
 pub enum Fault {
-    /// The storage failed, or found its data damaged. Restart. If the error returns, fetch the state from another
-    /// member.
+    /// The storage failed, or found its data damaged. Restart. If the error returns, fetch the
+    /// state from another member.
     #[error("the store failed: {}", cause(&**.0))]
     Storage(Box<dyn std::error::Error + Send + Sync>),
-    /// A read of the store has failed while it was in use. Restart the member: it then checks the store, and fetches
-    /// the state of another member if the store is damaged.
+    /// A read of the store has failed while it was in use. Restart the member: it then checks the
+    /// store, and fetches the state of another member if the store is damaged.
     #[error(
         "a read of the store failed: restart this member; it fetches the state of another one if its own is damaged"
     )]
@@ -30,26 +31,29 @@ pub enum Fault {
         /// The evidence.
         found: &'static str,
     },
-    /// The directory of the current store is missing or incomplete. Restore it; no new store was created.
+    /// The directory of the current store is missing or incomplete. Restore it; no new store was
+    /// created.
     #[error("the current store is missing at {}", .0.display())]
     MissingStore(PathBuf),
     /// The store has data without our mark. Choose another directory.
     #[error("the store holds data of another program")]
     ForeignData,
-    /// The store or a log entry is at a level that this build does not support. Start the release that the text names.
+    /// The store or a log entry is at a level that this build does not support. Start the release
+    /// that the text names.
     #[error(transparent)]
     UnsupportedLevel(#[from] UnsupportedLevel),
     /// A record in the store cannot be decoded although its checksum is right.
     #[error("a damaged record in the store: {0}")]
     Damaged(&'static str),
-    /// A chunk of a fetched state differs from the one that was sent. The current state is unchanged; fetch again from
-    /// the beginning.
+    /// A chunk of a fetched state differs from the one that was sent. The current state is
+    /// unchanged; fetch again from the beginning.
     #[error("invalid chunk of a fetched state: {0}")]
     MalformedChunk(&'static str),
     /// A store under construction was abandoned for a later one. The current state is unchanged.
     #[error("this store was abandoned for a newer one")]
     Superseded,
-    /// The caller of a read is gone: see [`Reader::for_caller`](crate::Reader::for_caller). The state is unharmed.
+    /// The caller of a read is gone: see [`Reader::for_caller`](crate::Reader::for_caller). The
+    /// state is unharmed.
     #[error("the caller of this read is gone")]
     Abandoned,
     /// A log entry cannot be decoded.
@@ -60,8 +64,8 @@ pub enum Fault {
         /// The decoder's error.
         reason: String,
     },
-    /// An entry was applied before, or earlier entries are missing. Applying it would silently make this member differ
-    /// from the others.
+    /// An entry was applied before, or earlier entries are missing. Applying it would silently make
+    /// this member differ from the others.
     #[error("entry {log_id} cannot follow {}", .applied.map_or("an empty state".to_owned(), |id| id.to_string()))]
     OutOfOrder {
         /// The entry.
@@ -77,7 +81,10 @@ const ENOLCK: i32 = 37;
 /// The operating system's message, if there is one. fjall prints it in a form for developers.
 fn cause(error: &(dyn std::error::Error + 'static)) -> String {
     let chain = std::iter::successors(Some(error), |error| error.source());
-    match chain.filter_map(|error| error.downcast_ref::<std::io::Error>()).next() {
+    match chain
+        .filter_map(|error| error.downcast_ref::<std::io::Error>())
+        .next()
+    {
         Some(error) if error.raw_os_error() == Some(ENOLCK) => {
             format!("{error}: its file system must support locks; mount NFS without `nolock`")
         }
@@ -111,7 +118,15 @@ mod tests {
     fn the_system_s_words_are_shown_and_not_the_library_s() {
         let error = std::io::Error::from_raw_os_error(ENOLCK);
         let shown = Fault::storage(fjall::Error::Io(error)).to_string();
-        assert!(shown.starts_with("the store failed: No locks available (os error 37): its file system"), "{shown}");
-        assert!(Fault::storage(fjall::Error::Poisoned).to_string().contains("Poisoned"));
+        assert!(
+            shown
+                .starts_with("the store failed: No locks available (os error 37): its file system"),
+            "{shown}"
+        );
+        assert!(
+            Fault::storage(fjall::Error::Poisoned)
+                .to_string()
+                .contains("Poisoned")
+        );
     }
 }

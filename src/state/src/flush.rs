@@ -1,9 +1,9 @@
-//! Flushes: a frozen memtable is written to the store in one ingestion, with newest versions, superseded ones, events,
-//! leases, facts, quotas, key counts and the head.
+//! Flushes: a frozen memtable is written to the store in one ingestion, with newest versions,
+//! superseded ones, events, leases, facts, quotas, key counts and the head.
 //!
-//! Events carry the versions that they superseded, so a flush reads nothing. Data that a compaction has dropped before
-//! the memtable was frozen is not written at all: a key that is rewritten constantly costs one record and, at most, its
-//! readable history.
+//! Events carry the versions that they superseded, so a flush reads nothing. Data that a compaction
+//! has dropped before the memtable was frozen is not written at all: a key that is rewritten
+//! constantly costs one record and, at most, its readable history.
 
 use std::sync::Arc;
 
@@ -17,7 +17,8 @@ use crate::layers::{Layers, Shared};
 use crate::memtable::{EventRef, FlushMetadata, Memtable, VersionKey};
 use crate::storage::Edit;
 
-/// Maximum number of times that a flush writes a value: as the newest of its key, as history, and with its event.
+/// Maximum number of times that a flush writes a value: as the newest of its key, as history, and
+/// with its event.
 const COPIES: u64 = 3;
 
 /// Maximum size of a record in bytes, without key and value.
@@ -26,7 +27,8 @@ const RECORD_BYTES: usize = 64;
 /// Maximum size of all else that a flush or a cleanup writes.
 pub(crate) const SPARE_BYTES: u64 = 16 << 20;
 
-/// A flush, to be run on a blocking thread. A dropped one is not lost, because the machine hands it out again.
+/// A flush, to be run on a blocking thread. A dropped one is not lost, because the machine hands it
+/// out again.
 pub struct FlushJob {
     shared: Arc<Shared>,
     memtable: Arc<Memtable>,
@@ -37,30 +39,39 @@ impl FlushJob {
         Self { shared, memtable }
     }
 
-    /// Whether the disk has room for it. Without room it may fail; it can wait as long as the log has room.
+    /// Whether the disk has room for it. Without room it may fail; it can wait as long as the log
+    /// has room.
     #[must_use]
     pub fn has_room(&self) -> bool {
         let has_room = |bytes| self.shared.storage.has_room(bytes + SPARE_BYTES);
         has_room(COPIES * self.memtable.bytes() as u64) || has_room(self.measure())
     }
 
-    /// Maximum size of its records in bytes. Deletes write a third of a put's bytes, and one command may delete any
-    /// number of keys.
+    /// Maximum size of its records in bytes. Deletes write a third of a put's bytes, and one
+    /// command may delete any number of keys.
     fn measure(&self) -> u64 {
         let metadata = self.memtable.metadata();
         let length = |record: &Option<Bytes>| record.as_ref().map_or(0, Bytes::len);
-        let beside = metadata.beside_keys().map(|(key, record)| key.len() + length(record));
-        let events = self.memtable.changes(Revision::ZERO).flat_map(|(_, events)| events.iter());
+        let beside = metadata
+            .beside_keys()
+            .map(|(key, record)| key.len() + length(record));
+        let events = self
+            .memtable
+            .changes(Revision::ZERO)
+            .flat_map(|(_, events)| events.iter());
         // The newest version, the event, and the previous version, which becomes history.
         let versions = events.map(|event| {
-            let previous = event.previous.as_ref().map_or(0, |previous| previous.value.len());
+            let previous = event
+                .previous
+                .as_ref()
+                .map_or(0, |previous| previous.value.len());
             3 * (event.kv.key.len() + RECORD_BYTES) + 2 * event.kv.value.len() + previous
         });
         beside.chain(versions).map(|bytes| bytes as u64).sum()
     }
 
-    /// Writes, syncs, and frees the memory. Waits for a running cleanup. Returns the last entry whose effects are
-    /// durable, so that the log up to it can be purged.
+    /// Writes, syncs, and frees the memory. Waits for a running cleanup. Returns the last entry
+    /// whose effects are durable, so that the log up to it can be purged.
     ///
     /// # Errors
     ///
@@ -70,7 +81,10 @@ impl FlushJob {
         let metadata = self.memtable.metadata();
         let is_unfinished = {
             let layers = self.shared.layers.load();
-            layers.frozen.as_ref().is_some_and(|frozen| Arc::ptr_eq(frozen, &self.memtable))
+            layers
+                .frozen
+                .as_ref()
+                .is_some_and(|frozen| Arc::ptr_eq(frozen, &self.memtable))
         };
         if is_unfinished {
             self.shared.raise_ceiling(metadata.head.revision);
@@ -78,14 +92,19 @@ impl FlushJob {
             #[cfg(not(feature = "seeded-bugs"))]
             let mut group = records(&self.memtable, &versions, metadata);
             #[cfg(feature = "seeded-bugs")]
-            let mut group = records(&self.memtable, &versions, metadata)
-                .filter(|(key, _)| *key != format::HEAD_KEY || !model::seeded_bug("applied index outside the group"));
+            let mut group = records(&self.memtable, &versions, metadata).filter(|(key, _)| {
+                *key != format::HEAD_KEY || !model::seeded_bug("applied index outside the group")
+            });
             self.shared.storage.ingest(&mut group)?;
             let garbage = Garbage::of(by_key(&versions).filter_map(garbage));
             self.shared.garbage.write().add(garbage);
-            // The layers cannot change meanwhile: the machine freezes no second memtable before this one is flushed.
+            // The layers cannot change meanwhile: the machine freezes no second memtable before
+            // this one is flushed.
             let active = Arc::clone(&self.shared.layers.load().active);
-            self.shared.layers.store(Arc::new(Layers { active, frozen: None }));
+            self.shared.layers.store(Arc::new(Layers {
+                active,
+                frozen: None,
+            }));
         }
         drop(writing);
         Ok(metadata.head.applied)
@@ -94,7 +113,9 @@ impl FlushJob {
 
 impl std::fmt::Debug for FlushJob {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("FlushJob").field("bytes", &self.memtable.bytes()).finish_non_exhaustive()
+        f.debug_struct("FlushJob")
+            .field("bytes", &self.memtable.bytes())
+            .finish_non_exhaustive()
     }
 }
 
@@ -112,7 +133,11 @@ fn records<'a>(
     format::marks(&metadata.head)
         .into_iter()
         .chain(membership.map(|membership| (format::MEMBERSHIP_KEY, Some(membership.clone()))))
-        .chain(metadata.beside_keys().map(|(key, record)| (key.clone(), record.clone())))
+        .chain(
+            metadata
+                .beside_keys()
+                .map(|(key, record)| (key.clone(), record.clone())),
+        )
         .chain(by_key(versions).filter_map(newest))
         .chain(by_key(versions).flat_map(move |versions| superseded(versions, compact_revision)))
         .chain(events(memtable, compact_revision))
@@ -123,40 +148,61 @@ fn by_key(versions: &[Version]) -> impl Iterator<Item = &[Version]> {
     versions.chunk_by(|(a, _), (b, _)| a.key == b.key)
 }
 
-/// The newest version of a key, or its deletion. A deletion is omitted if the store never had the key.
+/// The newest version of a key, or its deletion. A deletion is omitted if the store never had the
+/// key.
 fn newest(versions: &[Version]) -> Option<Edit> {
-    let ((_, newest), (_, oldest)) = (versions.first()?, versions.last()?);
+    let (_, newest) = versions.first()?;
+    let (_, oldest) = versions.last()?;
     #[cfg(feature = "seeded-bugs")]
     if model::seeded_bug("lost tombstone") && newest.live().is_none() {
         return None;
     }
     match newest.live() {
-        Some(kv) => Some((format::current_key(&kv.key), Some(format::version_record(kv)))),
-        None => oldest.previous.as_ref().map(|_| (format::current_key(&newest.kv.key), None)),
+        Some(kv) => Some((
+            format::current_key(&kv.key),
+            Some(format::version_record(kv)),
+        )),
+        None => oldest
+            .previous
+            .as_ref()
+            .map(|_| (format::current_key(&newest.kv.key), None)),
     }
 }
 
 /// A key, and the weight that it has lost since the last flush, if it has lost any.
 fn garbage(versions: &[Version]) -> Option<(&Bytes, i64)> {
-    let ((place, newest), (_, oldest)) = (versions.first()?, versions.last()?);
-    Some((&place.key, weight_left_by(oldest.previous.as_ref()?, newest.live()))).filter(|(_, weight)| *weight > 0)
+    let (place, newest) = versions.first()?;
+    let (_, oldest) = versions.last()?;
+    Some((
+        &place.key,
+        weight_left_by(oldest.previous.as_ref()?, newest.live()),
+    ))
+    .filter(|(_, weight)| *weight > 0)
 }
 
 /// The versions of a key that were superseded after the last compaction, by ascending successor.
 fn superseded(versions: &[Version], compact_revision: Revision) -> impl Iterator<Item = Edit> + '_ {
     versions.iter().rev().filter_map(move |(_, event)| {
         let successor = event.kv.mod_revision;
-        let previous = event.previous.as_ref().filter(|_| successor > compact_revision)?;
-        Some((format::history_key(&event.kv.key, successor), Some(format::version_record(previous))))
+        let previous = event
+            .previous
+            .as_ref()
+            .filter(|_| successor > compact_revision)?;
+        Some((
+            format::history_key(&event.kv.key, successor),
+            Some(format::version_record(previous)),
+        ))
     })
 }
 
 /// The events that can still be read. A watcher may start at the compact revision itself.
 fn events(memtable: &Memtable, compact_revision: Revision) -> impl Iterator<Item = Edit> {
-    memtable.changes(compact_revision).flat_map(|(revision, events)| {
-        (0..).take(events.len()).map(move |sub: u32| {
-            let record: Bytes = format::event_record(&events[sub as usize]);
-            (format::log_key(Position { revision, sub }), Some(record))
+    memtable
+        .changes(compact_revision)
+        .flat_map(|(revision, events)| {
+            (0..).take(events.len()).map(move |sub: u32| {
+                let record: Bytes = format::event_record(&events[sub as usize]);
+                (format::log_key(Position { revision, sub }), Some(record))
+            })
         })
-    })
 }

@@ -30,24 +30,28 @@
 //! v         = LEB128 of the number as u64; all other integers are big-endian
 //! ```
 //!
-//! Every flush writes the head, and writes the head's partition last. So this partition reflects exactly the entries up
-//! to the head's applied one. The other partitions lack compacted data, and may be ahead of the head by one interrupted
-//! flush. That is harmless: events after the head's revision are ignored; a version whose successor is after that
-//! revision is either the newest on the first partition or newer than any readable revision; and applying the entries
-//! after the head again writes the same records.
+//! Every flush writes the head, and writes the head's partition last. So this partition reflects
+//! exactly the entries up to the head's applied one. The other partitions lack compacted data, and
+//! may be ahead of the head by one interrupted flush. That is harmless: events after the head's
+//! revision are ignored; a version whose successor is after that revision is either the newest on
+//! the first partition or newer than any readable revision; and applying the entries after the head
+//! again writes the same records.
 //!
-//! A new store gets magic and head before all other data, so that they exist even after an interrupted first flush.
+//! A new store gets magic and head before all other data, so that they exist even after an
+//! interrupted first flush.
 //!
-//! The head begins with the level of the cluster. If this build does not support that, it reads nothing else. A new
-//! layout is used only from its level on.
+//! The head begins with the level of the cluster. If this build does not support that, it reads
+//! nothing else. A new layout is used only from its level on.
 //!
-//! A user's key has at most [`model::KEY_BYTES_MAX`] bytes after escaping, so no stored key exceeds the storage
-//! engine's limit.
+//! A user's key has at most [`model::KEY_BYTES_MAX`] bytes after escaping, so no stored key exceeds
+//! the storage engine's limit.
 
 use std::ops::Bound;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use model::{Event, EventKind, KeyRange, KeyValue, LeaseId, Level, LogId, LogIndex, Revision, Term};
+use model::{
+    Event, EventKind, KeyRange, KeyValue, LeaseId, Level, LogId, LogIndex, Revision, Term,
+};
 
 use crate::storage::Edit;
 use crate::{DataSize, Fault};
@@ -75,7 +79,8 @@ pub(crate) const CURSOR_KEY: Bytes = Bytes::from_static(&[0x28]);
 const ESCAPED_END: [u8; 2] = [0, 0];
 
 /// The bounds of the records that are always in memory, except the cursor.
-pub(crate) const RESIDENT: (Bound<&[u8]>, Bound<&[u8]>) = (Bound::Unbounded, Bound::Excluded(&[TAG_CURRENT]));
+pub(crate) const RESIDENT: (Bound<&[u8]>, Bound<&[u8]>) =
+    (Bound::Unbounded, Bound::Excluded(&[TAG_CURRENT]));
 
 /// State of the machine in one record, which each flush rewrites.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,8 +99,8 @@ pub(crate) struct Head {
 pub(crate) struct Cursor {
     /// The first event that was not processed.
     pub(crate) next: Position,
-    /// The compact revision of the last cleanup. History below it may be missing. The head is as of the last flush, so its compact revision may be
-    /// lower until the log has been replayed.
+    /// The compact revision of the last cleanup. History below it may be missing. The head is as of
+    /// the last flush, so its compact revision may be lower until the log has been replayed.
     pub(crate) floor: Revision,
 }
 
@@ -138,7 +143,10 @@ impl Head {
             return Err(DAMAGED);
         }
         let is_some = record.get_u8() == 1;
-        let applied = LogId { term: Term::new(record.get_u64()), index: LogIndex::new(record.get_u64()) };
+        let applied = LogId {
+            term: Term::new(record.get_u64()),
+            index: LogIndex::new(record.get_u64()),
+        };
         Ok(Self {
             level,
             applied: is_some.then_some(applied),
@@ -163,7 +171,13 @@ impl Cursor {
             return Err(Fault::Damaged("cursor"));
         }
         let floor = Revision::new(record.get_i64());
-        Ok(Self { next: Position { revision: Revision::new(record.get_i64()), sub: record.get_u32() }, floor })
+        Ok(Self {
+            next: Position {
+                revision: Revision::new(record.get_i64()),
+                sub: record.get_u32(),
+            },
+            floor,
+        })
     }
 }
 
@@ -197,7 +211,8 @@ pub(crate) struct LeaseRecord<'a> {
 
 impl LeaseRecord<'_> {
     pub(crate) fn encode(self) -> Bytes {
-        let mut out = BytesMut::with_capacity(22 + self.key.len() + self.charged_to.len() + self.owner.len());
+        let mut out =
+            BytesMut::with_capacity(22 + self.key.len() + self.charged_to.len() + self.owner.len());
         out.put_i64(self.ttl);
         out.put_i64(self.remaining);
         out.put_u8(self.is_chosen.into());
@@ -210,17 +225,33 @@ impl LeaseRecord<'_> {
     }
 }
 
-pub(crate) fn decode_lease<'a>(key: &[u8], record: &'a [u8]) -> Result<(LeaseId, LeaseRecord<'a>), Fault> {
+pub(crate) fn decode_lease<'a>(
+    key: &[u8],
+    record: &'a [u8],
+) -> Result<(LeaseId, LeaseRecord<'a>), Fault> {
     const DAMAGED: Fault = Fault::Damaged("lease");
-    let (mut numbers, mut rest) = record.split_at_checked(17).filter(|_| key.len() == 9).ok_or(DAMAGED)?;
+    let (mut numbers, mut rest) = record
+        .split_at_checked(17)
+        .filter(|_| key.len() == 9)
+        .ok_or(DAMAGED)?;
     let mut field = || {
         let length = usize::try_from(get_varint(&mut rest)?).map_err(|_| DAMAGED)?;
         rest.split_off(..length).ok_or(DAMAGED)
     };
     let text = |field| std::str::from_utf8(field).map_err(|_| DAMAGED);
-    let (own_key, charged_to) = (field()?, text(field()?)?);
-    let (ttl, remaining, is_chosen) = (numbers.get_i64(), numbers.get_i64(), numbers.get_u8() != 0);
-    let record = LeaseRecord { ttl, remaining, key: own_key, owner: text(rest)?, charged_to, is_chosen };
+    let own_key = field()?;
+    let charged_to = text(field()?)?;
+    let ttl = numbers.get_i64();
+    let remaining = numbers.get_i64();
+    let is_chosen = numbers.get_u8() != 0;
+    let record = LeaseRecord {
+        ttl,
+        remaining,
+        key: own_key,
+        owner: text(rest)?,
+        charged_to,
+        is_chosen,
+    };
     Ok((LeaseId::new((&key[1..]).get_i64()), record))
 }
 
@@ -241,11 +272,25 @@ pub(crate) fn attachment_record(size: DataSize) -> Bytes {
     out.freeze()
 }
 
-/// The attached lease and key, the key in memory of its own, and the size of the key with its value.
-pub(crate) fn decode_attachment(key: &[u8], mut record: &[u8]) -> Result<(LeaseId, Bytes, DataSize), Fault> {
-    let (head, key) = key.split_at_checked(9).ok_or(Fault::Damaged("attachment"))?;
-    let kib = if record.is_empty() { 0 } else { get_varint(&mut record)?.cast_signed() };
-    Ok((LeaseId::new((&head[1..]).get_i64()), Bytes::copy_from_slice(key), DataSize { keys: 1, kib }))
+/// The attached lease and key, the key in memory of its own, and the size of the key with its
+/// value.
+pub(crate) fn decode_attachment(
+    key: &[u8],
+    mut record: &[u8],
+) -> Result<(LeaseId, Bytes, DataSize), Fault> {
+    let (head, key) = key
+        .split_at_checked(9)
+        .ok_or(Fault::Damaged("attachment"))?;
+    let kib = if record.is_empty() {
+        0
+    } else {
+        get_varint(&mut record)?.cast_signed()
+    };
+    Ok((
+        LeaseId::new((&head[1..]).get_i64()),
+        Bytes::copy_from_slice(key),
+        DataSize { keys: 1, kib },
+    ))
 }
 
 pub(crate) fn is_fact(key: &[u8]) -> bool {
@@ -261,7 +306,9 @@ pub(crate) fn fact_key(name: &[u8]) -> Bytes {
 
 /// The name of a fact, in memory of its own.
 pub(crate) fn decode_fact_key(key: &[u8]) -> Result<Bytes, Fault> {
-    key.get(1..).map(Bytes::copy_from_slice).ok_or(Fault::Damaged("fact"))
+    key.get(1..)
+        .map(Bytes::copy_from_slice)
+        .ok_or(Fault::Damaged("fact"))
 }
 
 pub(crate) fn is_tenant(key: &[u8]) -> bool {
@@ -274,7 +321,9 @@ pub(crate) fn tenant_key(name: &[u8]) -> Bytes {
 
 /// The name of a namespace, in memory of its own.
 pub(crate) fn decode_tenant_key(key: &[u8]) -> Result<Bytes, Fault> {
-    key.get(1..).map(Bytes::copy_from_slice).ok_or(Fault::Damaged("tenant"))
+    key.get(1..)
+        .map(Bytes::copy_from_slice)
+        .ok_or(Fault::Damaged("tenant"))
 }
 
 pub(crate) fn is_key_count(key: &[u8]) -> bool {
@@ -287,7 +336,9 @@ pub(crate) fn key_count_key(start: &[u8]) -> Bytes {
 
 /// The first key of a block, in memory of its own.
 pub(crate) fn decode_key_count_key(key: &[u8]) -> Result<Bytes, Fault> {
-    key.get(1..).map(Bytes::copy_from_slice).ok_or(Fault::Damaged("number of keys"))
+    key.get(1..)
+        .map(Bytes::copy_from_slice)
+        .ok_or(Fault::Damaged("number of keys"))
 }
 
 pub(crate) fn current_key(key: &[u8]) -> Bytes {
@@ -366,7 +417,10 @@ impl HistoryKey {
         let Some(at) = stored.len().checked_sub(8).filter(|at| *at >= 3) else {
             return Err(Fault::Damaged("key of a superseded version"));
         };
-        Ok(Self { prefix: stored.slice(..at), successor: Revision::new((&stored[at..]).get_i64()) })
+        Ok(Self {
+            prefix: stored.slice(..at),
+            successor: Revision::new((&stored[at..]).get_i64()),
+        })
     }
 
     /// The key of the version that `successor` supersedes.
@@ -411,7 +465,10 @@ pub(crate) fn decode_log_key(stored: &[u8]) -> Result<Position, Fault> {
         return Err(Fault::Damaged("key of an event"));
     }
     let mut position = &stored[1..];
-    Ok(Position { revision: Revision::new(position.get_i64()), sub: position.get_u32() })
+    Ok(Position {
+        revision: Revision::new(position.get_i64()),
+        sub: position.get_u32(),
+    })
 }
 
 pub(crate) fn version_record(kv: &KeyValue) -> Bytes {
@@ -425,7 +482,8 @@ const fn version_bytes_max(kv: &KeyValue) -> usize {
 }
 
 fn put_version(out: &mut BytesMut, kv: &KeyValue) {
-    let (modified, created) = (kv.mod_revision.get(), kv.create_revision.get());
+    let modified = kv.mod_revision.get();
+    let created = kv.create_revision.get();
     put_varint(out, modified.cast_unsigned());
     put_varint(out, modified.wrapping_sub(created).cast_unsigned());
     put_varint(out, kv.version.cast_unsigned());
@@ -447,8 +505,16 @@ pub(crate) fn decode_version(key: Bytes, mut record: Bytes) -> Result<KeyValue, 
     let lease = LeaseId::new(get_varint(rest)?.cast_signed());
     let head = record.len() - rest.len();
     record.advance(head);
-    let (create_revision, mod_revision) = (Revision::new(created), Revision::new(modified));
-    Ok(KeyValue { key, value: record, create_revision, mod_revision, version, lease })
+    let create_revision = Revision::new(created);
+    let mod_revision = Revision::new(modified);
+    Ok(KeyValue {
+        key,
+        value: record,
+        create_revision,
+        mod_revision,
+        version,
+        lease,
+    })
 }
 
 pub(crate) fn event_record(event: &Event) -> Bytes {
@@ -476,16 +542,30 @@ pub(crate) fn decode_event(revision: Revision, mut record: Bytes) -> Result<Even
     const DAMAGED: Fault = Fault::Damaged("event");
     match record.try_get_u8().map_err(|_| DAMAGED)? {
         0 => {
-            let kv = KeyValue { key: record, mod_revision: revision, ..KeyValue::default() };
-            Ok(Event { kind: EventKind::Delete, kv, previous: None })
+            let kv = KeyValue {
+                key: record,
+                mod_revision: revision,
+                ..KeyValue::default()
+            };
+            Ok(Event {
+                kind: EventKind::Delete,
+                kv,
+                previous: None,
+            })
         }
         1 => {
             let rest = &mut &record[..];
-            let length =
-                usize::try_from(get_varint(rest)?).ok().filter(|length| *length <= rest.len()).ok_or(DAMAGED)?;
+            let length = usize::try_from(get_varint(rest)?)
+                .ok()
+                .filter(|length| *length <= rest.len())
+                .ok_or(DAMAGED)?;
             record.advance(record.len() - rest.len());
             let key = record.split_to(length);
-            Ok(Event { kind: EventKind::Put, kv: decode_version(key, record)?, previous: None })
+            Ok(Event {
+                kind: EventKind::Put,
+                kv: decode_version(key, record)?,
+                previous: None,
+            })
         }
         _ => Err(DAMAGED),
     }
@@ -502,7 +582,9 @@ fn put_varint(out: &mut BytesMut, mut number: u64) {
 fn get_varint(from: &mut &[u8]) -> Result<u64, Fault> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
-        let Some((byte, rest)) = from.split_first() else { break };
+        let Some((byte, rest)) = from.split_first() else {
+            break;
+        };
         *from = rest;
         number |= u64::from(byte & 0x7f) << shift;
         if byte & 0x80 == 0 {

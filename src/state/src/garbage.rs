@@ -1,8 +1,9 @@
-//! Garbage of the store: deleted keys, and large values that smaller ones have replaced. It slows down scans of its range, or
-//! takes space, until a merge of the tables removes it.
+//! Garbage of the store: deleted keys, and large values that smaller ones have replaced. It slows
+//! down scans of its range, or takes space, until a merge of the tables removes it.
 //!
-//! Flushes record where they leave garbage. So a member can keep scans of such a range away from other requests, and merge the tables in
-//! time. The record is an estimate: it affects no response, and members may differ in it.
+//! Flushes record where they leave garbage. So a member can keep scans of such a range away from
+//! other requests, and merge the tables in time. The record is an estimate: it affects no response,
+//! and members may differ in it.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +15,16 @@ use crate::DataSize;
 /// [Weight](DataSize::weight) of neighbouring garbage that is recorded under one key.
 const SAMPLE_WEIGHT: i64 = if cfg!(test) { 2 } else { 256 };
 
-/// Number of bytes of a deleted key that add 1 to its weight. A scan compares each deleted key with those of the other tables.
+/// Number of bytes of a deleted key that add 1 to its weight. A scan compares each deleted key with
+/// those of the other tables.
 const KEY_BYTES_OF_WEIGHT: usize = 64;
 
-/// The weight of the garbage that a key leaves when it changes from `before` to `now`. `now` is `None` after a delete.
+/// The weight of the garbage that a key leaves when it changes from `before` to `now`. `now` is
+/// `None` after a delete.
 pub(crate) fn weight_left_by(before: &KeyValue, now: Option<&KeyValue>) -> i64 {
     let of_deleted_key = (before.key.len() / KEY_BYTES_OF_WEIGHT) as i64;
-    let lost = DataSize::of(before).weight() - now.map_or(-of_deleted_key, |now| DataSize::of(now).weight());
+    let lost = DataSize::of(before).weight()
+        - now.map_or(-of_deleted_key, |now| DataSize::of(now).weight());
     lost.max(0)
 }
 
@@ -36,17 +40,23 @@ pub(crate) struct Garbage {
 impl Garbage {
     /// Garbage without a known place.
     pub(crate) const fn anywhere(total: i64) -> Self {
-        Self { samples: BTreeMap::new(), total }
+        Self {
+            samples: BTreeMap::new(),
+            total,
+        }
     }
 
     /// Samples the garbage of one flush: weights by ascending key.
     pub(crate) fn of<'k>(weights: impl Iterator<Item = (&'k Bytes, i64)>) -> Self {
-        let (mut garbage, mut open) = (Self::default(), 0);
+        let mut garbage = Self::default();
+        let mut open = 0;
         for (key, weight) in weights {
             garbage.total += weight;
             open += weight;
             if open >= SAMPLE_WEIGHT {
-                garbage.samples.insert(Bytes::copy_from_slice(key), std::mem::take(&mut open));
+                garbage
+                    .samples
+                    .insert(Bytes::copy_from_slice(key), std::mem::take(&mut open));
             }
         }
         garbage
@@ -58,7 +68,10 @@ impl Garbage {
 
     pub(crate) fn within(&self, range: &KeyRange) -> i64 {
         let samples = self.samples.range::<Bytes, _>(range.start()..);
-        samples.take_while(|(key, _)| range.contains(key)).map(|(_, weight)| weight).sum()
+        samples
+            .take_while(|(key, _)| range.contains(key))
+            .map(|(_, weight)| weight)
+            .sum()
     }
 
     pub(crate) fn add(&mut self, more: Self) {

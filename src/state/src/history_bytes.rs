@@ -1,12 +1,13 @@
 //! Size of the history: bytes of superseded keys and values that no compaction has dropped.
 //!
-//! A quota limits it, so that rewriting one key cannot fill a disk. The number is local and affects nothing that is
-//! replicated: the history at the opening of the store is estimated from the size of its files.
+//! A quota limits it, so that rewriting one key cannot fill a disk. The number is local and affects
+//! nothing that is replicated: the history at the opening of the store is estimated from the size
+//! of its files.
 
 use model::Revision;
 
-/// Maximum number of marks. Beyond it, each covers twice as many revisions, and a compaction may seem to drop slightly
-/// less than it did.
+/// Maximum number of marks. Beyond it, each covers twice as many revisions, and a compaction may
+/// seem to drop slightly less than it did.
 const MARKS_MAX: usize = 1024;
 
 /// The size of the history by revision.
@@ -23,7 +24,11 @@ pub(crate) struct HistoryBytes {
 impl HistoryBytes {
     /// The history of a store at `revision` that holds `bytes` of it.
     pub(crate) fn new(revision: Revision, bytes: u64) -> Self {
-        Self { marks: vec![(revision, bytes)], span: 1, dropped: 0 }
+        Self {
+            marks: vec![(revision, bytes)],
+            span: 1,
+            dropped: 0,
+        }
     }
 
     /// Adds the bytes that the change at `revision` has superseded.
@@ -102,7 +107,11 @@ mod tests {
         assert!(history.marks.len() <= MARKS_MAX);
         assert_eq!(history.get(), 100_000);
         history.compact(Revision::new(50_001));
-        assert!((50_000..51_000).contains(&history.get()), "{}", history.get());
+        assert!(
+            (50_000..51_000).contains(&history.get()),
+            "{}",
+            history.get()
+        );
         history.compact(Revision::new(100_001));
         assert_eq!(history.get(), 0);
     }

@@ -1,31 +1,35 @@
-//! State shared by readers and the single writer: a few atomics, and the layers of memtables over the store.
+//! State shared by readers and the single writer: a few atomics, and the layers of memtables over
+//! the store.
 //!
 //! # Why a reader needs no lock
 //!
-//! A reader takes, in this order, (1) the published revision W, (2) the layers, (3) a view of the store, (4) the
-//! compact revision C and the store's ceiling, and then reads at some revision R with C <= R <= W, ignoring every
-//! version newer than R.
+//! A reader takes, in this order, (1) the published revision W, (2) the layers, (3) a view of the
+//! store, (4) the compact revision C and the store's ceiling, and then reads at some revision R
+//! with C <= R <= W, ignoring every version newer than R.
 //!
-//! - *Nothing up to W is missing.* The writer publishes W after adding all versions up to it. Versions leave a memtable
-//!   only through an ingestion that is complete before layers without that memtable are published. So layers loaded
-//!   after W, with a view opened after those layers, hold every version up to W: in the active memtable, the frozen
-//!   one, or the store. Layers loaded before W could lack a memtable that was added since; a view opened before the
-//!   layers could lack a flush that the layers rely on.
-//! - *Surplus versions are harmless.* The view may hold a flush that the layers still list as frozen, or even a later
-//!   one. Then a version is found twice, and the upper layer's is taken; or the newest version in the store is newer
-//!   than R, and the one that lived at R is in the store's history, because every ingestion that supersedes a version
-//!   up to the *ceiling* moves it there, unless its successor is at or below the compact revision of that moment.
-//! - *No version that lives at R was dropped.* An ingestion drops only versions that no read at or above the compact
-//!   revision C' published before it began can see. C is loaded after the view is opened, so C >= C', and R >= C.
-//! - *The ceiling* is raised to the last revision of a flush before its ingestion begins. If R is at or above the
-//!   ceiling loaded after the view was opened, then the store's newest versions are all at or below R and its history
-//!   need not be read.
+//! - *Nothing up to W is missing.* The writer publishes W after adding all versions up to it.
+//!   Versions leave a memtable only through an ingestion that is complete before layers without
+//!   that memtable are published. So layers loaded after W, with a view opened after those layers,
+//!   hold every version up to W: in the active memtable, the frozen one, or the store. Layers
+//!   loaded before W could lack a memtable that was added since; a view opened before the layers
+//!   could lack a flush that the layers rely on.
+//! - *Surplus versions are harmless.* The view may hold a flush that the layers still list as
+//!   frozen, or even a later one. Then a version is found twice, and the upper layer's is taken; or
+//!   the newest version in the store is newer than R, and the one that lived at R is in the store's
+//!   history, because every ingestion that supersedes a version up to the *ceiling* moves it there,
+//!   unless its successor is at or below the compact revision of that moment.
+//! - *No version that lives at R was dropped.* An ingestion drops only versions that no read at or
+//!   above the compact revision C' published before it began can see. C is loaded after the view is
+//!   opened, so C >= C', and R >= C.
+//! - *The ceiling* is raised to the last revision of a flush before its ingestion begins. If R is
+//!   at or above the ceiling loaded after the view was opened, then the store's newest versions are
+//!   all at or below R and its history need not be read.
 //!
-//! If W < C, because a compaction was published in between, the reader starts again; the next W is not below that C,
-//! since the writer publishes W first.
+//! If W < C, because a compaction was published in between, the reader starts again; the next W is
+//! not below that C, since the writer publishes W first.
 //!
-//! All of this is one [`Shared`] over one store. An install replaces it. Readers and jobs keep the one with which they
-//! began. The new W is not below the old one, because more entries are applied.
+//! All of this is one [`Shared`] over one store. An install replaces it. Readers and jobs keep the
+//! one with which they began. The new W is not below the old one, because more entries are applied.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering};
@@ -58,7 +62,9 @@ pub(crate) struct Layers {
 impl Layers {
     /// The memtables from the newest to the oldest.
     pub(crate) fn memtables(&self) -> impl Iterator<Item = &Arc<Memtable>> {
-        [Some(&self.active), self.frozen.as_ref()].into_iter().flatten()
+        [Some(&self.active), self.frozen.as_ref()]
+            .into_iter()
+            .flatten()
     }
 
     pub(crate) fn find(&self, key: &Bytes, at: Revision) -> Option<EventRef> {
@@ -91,15 +97,15 @@ pub(crate) struct Shared {
     pub(crate) key_counts: RwLock<KeyCounts>,
     pub(crate) garbage: RwLock<Garbage>,
     pub(crate) queue_heads: Arc<QueueHeads>,
-    /// Progress of the cleanup. Jobs hold the lock while they write to the store, so flushes and cleanups never
-    /// overlap.
+    /// Progress of the cleanup. Jobs hold the lock while they write to the store, so flushes and
+    /// cleanups never overlap.
     pub(crate) cursor: Mutex<Cursor>,
     /// The cursor's revision, readable without the lock.
     cleaned: AtomicI64,
     /// Number of superseded versions that cleanups have removed.
     reclaimed: AtomicU64,
-    /// History below this revision was missing when the store was opened. Readers see no lower compact revision,
-    /// although the machine's own may be lower until the log has been replayed.
+    /// History below this revision was missing when the store was opened. Readers see no lower
+    /// compact revision, although the machine's own may be lower until the log has been replayed.
     floor: Revision,
 }
 
@@ -115,9 +121,16 @@ impl Shared {
     ) -> Self {
         // Cleaned-up data had been flushed, so the head's own revision is always readable.
         let floor = cursor.floor.min(head.revision);
-        let layers = Layers { active: Arc::new(Memtable::new(head.revision)), frozen: None };
+        let layers = Layers {
+            active: Arc::new(Memtable::new(head.revision)),
+            frozen: None,
+        };
         let has_history = head.revision > head.compact_revision.max(Revision::FIRST);
-        let history_bytes = if has_history { storage.disk_bytes().saturating_sub(head.live_bytes) } else { 0 };
+        let history_bytes = if has_history {
+            storage.disk_bytes().saturating_sub(head.live_bytes)
+        } else {
+            0
+        };
         let garbage = Garbage::anywhere(i64::try_from(storage.tombstones()).unwrap_or_default());
         Self {
             storage,
@@ -163,19 +176,29 @@ impl Shared {
         self.live_bytes.load(Ordering::Relaxed)
     }
 
-    /// See [`crate::history_bytes`]. The history at the opening counts with its size on disk, beyond that of live data.
+    /// See [`crate::history_bytes`]. The history at the opening counts with its size on disk,
+    /// beyond that of live data.
     pub(crate) fn history_bytes(&self) -> u64 {
         self.history_bytes.load(Ordering::Relaxed)
     }
 
-    /// Approximate weight of the [garbage](crate::garbage) in a range, with the wide deletes in memory.
+    /// Approximate weight of the [garbage](crate::garbage) in a range, with the wide deletes in
+    /// memory.
     pub(crate) fn garbage_within(&self, range: &KeyRange) -> i64 {
-        let in_memory: i64 = self.layers.load().memtables().map(|memtable| memtable.garbage_within(range)).sum();
+        let in_memory: i64 = self
+            .layers
+            .load()
+            .memtables()
+            .map(|memtable| memtable.garbage_within(range))
+            .sum();
         in_memory + self.garbage.read().within(range)
     }
 
     /// Runs a merge that removes the garbage of all earlier flushes.
-    pub(crate) fn merge(&self, merge: impl FnOnce(&dyn Storage) -> Result<(), Fault>) -> Result<(), Fault> {
+    pub(crate) fn merge(
+        &self,
+        merge: impl FnOnce(&dyn Storage) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
         let removed = self.garbage.read().clone();
         merge(&*self.storage)?;
         self.garbage.write().subtract(&removed);
@@ -188,7 +211,10 @@ impl Shared {
         self.live_bytes.store(head.live_bytes, Ordering::Relaxed);
         self.history_bytes.store(history_bytes, Ordering::Relaxed);
         self.revision.store(head.revision.get(), Ordering::Release);
-        self.compact_revision.store(head.compact_revision.max(self.floor).get(), Ordering::Release);
+        self.compact_revision.store(
+            head.compact_revision.max(self.floor).get(),
+            Ordering::Release,
+        );
         *self.applied.write() = head.applied;
     }
 
@@ -210,7 +236,8 @@ impl Shared {
     /// Records the progress of the cleanup, and the number of versions that it removed.
     pub(crate) fn note_cleaned(&self, cursor: Cursor, removed: usize) {
         self.reclaimed.fetch_add(removed as u64, Ordering::Relaxed);
-        self.cleaned.store(cursor.next.revision.get(), Ordering::Release);
+        self.cleaned
+            .store(cursor.next.revision.get(), Ordering::Release);
     }
 
     /// Number of superseded versions that cleanups have removed since the store was opened.
@@ -218,8 +245,8 @@ impl Shared {
         self.reclaimed.load(Ordering::Relaxed)
     }
 
-    /// The revision up to which a cleanup for `compact_revision` may proceed: not beyond the last flush, whose own
-    /// events a restart still needs.
+    /// The revision up to which a cleanup for `compact_revision` may proceed: not beyond the last
+    /// flush, whose own events a restart still needs.
     pub(crate) fn cleanup_end(&self, compact_revision: Revision) -> Revision {
         compact_revision.min(self.flushed())
     }
@@ -229,17 +256,21 @@ impl Shared {
         self.cleaned.load(Ordering::Acquire) < self.cleanup_end(self.compact_revision()).get()
     }
 
-    /// The revision up to which compacted data is gone from the store, except the events of the last revision.
+    /// The revision up to which compacted data is gone from the store, except the events of the
+    /// last revision.
     pub(crate) fn cleaned_revision(&self) -> Revision {
         let compact_revision = self.compact_revision();
         if !self.is_cleanup_due() && self.layers.load().frozen.is_none() {
             return compact_revision;
         }
-        Revision::new(self.cleaned.load(Ordering::Acquire)).previous().min(compact_revision)
+        Revision::new(self.cleaned.load(Ordering::Acquire))
+            .previous()
+            .min(compact_revision)
     }
 }
 
-/// A consistent and immutable view for one read. Drop it soon, because it keeps old tables on the disk.
+/// A consistent and immutable view for one read. Drop it soon, because it keeps old tables on the
+/// disk.
 pub(crate) struct ReadView {
     /// The state on which it was opened.
     pub(crate) shared: Arc<Shared>,
@@ -269,7 +300,14 @@ impl ReadView {
         let store = shared.storage.view();
         let compact_revision = shared.compact_revision();
         let ceiling = shared.ceiling();
-        Self { shared: Arc::clone(shared), revision, compact_revision, layers, store, ceiling }
+        Self {
+            shared: Arc::clone(shared),
+            revision,
+            compact_revision,
+            layers,
+            store,
+            ceiling,
+        }
     }
 
     /// The revision that a request means, if it is readable.
@@ -297,18 +335,23 @@ impl ReadView {
         }
         match stored::newest_of(&*self.store, key)? {
             Some(kv) if kv.mod_revision <= at => Ok(Some(kv)),
-            Some(_) | None if self.needs_history(at) => stored::superseded_of(&*self.store, key, at),
+            Some(_) | None if self.needs_history(at) => {
+                stored::superseded_of(&*self.store, key, at)
+            }
             Some(_) | None => Ok(None),
         }
     }
 
-    /// The newest version of `key`, in memory that may be kept. Only for the machine, whose revision is never below the
-    /// ceiling.
+    /// The newest version of `key`, in memory that may be kept. Only for the machine, whose
+    /// revision is never below the ceiling.
     pub(crate) fn newest_to_keep(&self, key: &Bytes) -> Result<Option<KeyValue>, Fault> {
         if let Some(event) = self.layers.find(key, self.revision) {
             return Ok(event.live().cloned());
         }
         let stored = stored::newest_of(&*self.store, key)?;
-        Ok(stored.map(|kv| KeyValue { value: Bytes::copy_from_slice(&kv.value), ..kv }))
+        Ok(stored.map(|kv| KeyValue {
+            value: Bytes::copy_from_slice(&kv.value),
+            ..kv
+        }))
     }
 }

@@ -1,13 +1,13 @@
 //! The deterministic MVCC state machine and its storage.
 //!
-//! [`Machine`] applies committed log entries to a versioned map of keys with leases. [`Reader`] answers reads on any
-//! thread. [`FlushJob`] moves the state to a [`Storage`], and [`CleanupJob`] deletes compacted data there. The log is
-//! the journal: applying an entry writes nothing to the disk, and a restart applies the entries after
-//! [`Machine::applied`] again. A member that is too far behind for the log takes an [`Export`] of another member as an
-//! [`Import`].
+//! [`Machine`] applies committed log entries to a versioned map of keys with leases. [`Reader`]
+//! answers reads on any thread. [`FlushJob`] moves the state to a [`Storage`], and [`CleanupJob`]
+//! deletes compacted data there. The log is the journal: applying an entry writes nothing to the
+//! disk, and a restart applies the entries after [`Machine::applied`] again. A member that is too
+//! far behind for the log takes an [`Export`] of another member as an [`Import`].
 //!
-//! Other crates ensure the order and durability of entries, expire leases, make reads linearizable, and authenticate
-//! users. This crate checks the users' permissions.
+//! Other crates ensure the order and durability of entries, expire leases, make reads linearizable,
+//! and authenticate users. This crate checks the users' permissions.
 
 mod budget;
 mod compaction;

@@ -1,15 +1,16 @@
 //! The newest part of the state, in memory: versions and events that no flush has written yet.
 //!
-//! One writer adds versions while any number of readers read. No version is ever changed or removed: a memtable grows
-//! until it is frozen, and is dropped as a whole. Readers ignore versions after the revision that they read, so an
-//! incomplete revision is invisible. A version is the event that created it, and shares the memory of its log entry.
+//! One writer adds versions while any number of readers read. No version is ever changed or
+//! removed: a memtable grows until it is frozen, and is dropped as a whole. Readers ignore versions
+//! after the revision that they read, so an incomplete revision is invisible. A version is the
+//! event that created it, and shares the memory of its log entry.
 //!
-//! Most lookups need the newest version of one key, which a hash map finds. Only ranges need sorted versions, and each
-//! insertion into the sorted map waits for memory. So versions are sorted only when ranges are read, and then in
-//! batches, where neighbours share the search.
+//! Most lookups need the newest version of one key, which a hash map finds. Only ranges need sorted
+//! versions, and each insertion into the sorted map waits for memory. So versions are sorted only
+//! when ranges are read, and then in batches, where neighbours share the search.
 //!
-//! The deletion of a wide range creates many versions that are sorted already. They stay where they are, as a
-//! [`Run`], in neither map.
+//! The deletion of a wide range creates many versions that are sorted already. They stay where they
+//! are, as a [`Run`], in neither map.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -36,7 +37,10 @@ pub(crate) struct VersionKey {
 
 impl VersionKey {
     pub(crate) const fn new(key: Bytes, revision: Revision) -> Self {
-        Self { key, revision: Reverse(revision) }
+        Self {
+            key,
+            revision: Reverse(revision),
+        }
     }
 
     /// Sorts before every version of `key`.
@@ -95,17 +99,29 @@ pub(crate) struct Run {
 impl Run {
     fn new(change: &Change, places: Range<usize>) -> Self {
         let garbage = |event: &Event| {
-            Some(weight_left_by(event.previous.as_ref()?, Some(&event.kv).filter(|_| event.kind == EventKind::Put)))
+            Some(weight_left_by(
+                event.previous.as_ref()?,
+                Some(&event.kv).filter(|_| event.kind == EventKind::Put),
+            ))
         };
-        let removed: i64 = change.events[places.clone()].iter().filter_map(garbage).sum();
+        let removed: i64 = change.events[places.clone()]
+            .iter()
+            .filter_map(garbage)
+            .sum();
         let event_garbage = (removed + places.len() as i64 / 2) / places.len() as i64;
-        Self { revision: change.revision, events: Arc::clone(&change.events), places, event_garbage }
+        Self {
+            revision: change.revision,
+            events: Arc::clone(&change.events),
+            places,
+            event_garbage,
+        }
     }
 
     fn garbage_within(&self, range: &KeyRange) -> i64 {
         let events = &self.events[self.places.clone()];
         let first = events.partition_point(|event| event.kv.key < *range.start());
-        events[first..].partition_point(|event| range.contains(&event.kv.key)) as i64 * self.event_garbage
+        events[first..].partition_point(|event| range.contains(&event.kv.key)) as i64
+            * self.event_garbage
     }
 
     fn find(&self, key: &Bytes) -> Option<EventRef> {
@@ -114,39 +130,51 @@ impl Run {
         if *key < events.first()?.kv.key || *key > events.last()?.kv.key {
             return None;
         }
-        let at = events.binary_search_by(|event| event.kv.key.cmp(key)).ok()?;
-        Some(EventRef::new(Arc::clone(&self.events), self.places.start + at))
+        let at = events
+            .binary_search_by(|event| event.kv.key.cmp(key))
+            .ok()?;
+        Some(EventRef::new(
+            Arc::clone(&self.events),
+            self.places.start + at,
+        ))
     }
 
     /// The events from `key` on.
     pub(crate) fn from<'a>(&'a self, key: &Bytes) -> impl Iterator<Item = EventRef> + use<'a> {
         let before = self.events[self.places.clone()].partition_point(|event| event.kv.key < *key);
-        (self.places.start + before..self.places.end).map(|at| EventRef::new(Arc::clone(&self.events), at))
+        (self.places.start + before..self.places.end)
+            .map(|at| EventRef::new(Arc::clone(&self.events), at))
     }
 }
 
-/// The places of events in groups with ascending keys. Each one with at least [`RUN_EVENTS_MIN`] events is a run.
+/// The places of events in groups with ascending keys. Each one with at least [`RUN_EVENTS_MIN`]
+/// events is a run.
 fn ascending(events: &[Event]) -> impl Iterator<Item = Range<usize>> {
     let mut end = 0;
-    events.chunk_by(|event, next| event.kv.key < next.kv.key).map(move |group| {
-        let start = end;
-        end += group.len();
-        start..end
-    })
+    events
+        .chunk_by(|event, next| event.kv.key < next.kv.key)
+        .map(move |group| {
+            let start = end;
+            end += group.len();
+            start..end
+        })
 }
 
-/// Memory of an event besides key and values: itself, its node among the versions, its place in the hash map, which is
-/// 70 % full on average, and the allocator's overhead.
-const EVENT_BYTES: usize =
-    size_of::<Event>() + size_of::<(VersionKey, EventRef)>() + size_of::<(Bytes, EventRef)>() * 10 / 7 + 48;
+/// Memory of an event besides key and values: itself, its node among the versions, its place in the
+/// hash map, which is 70 % full on average, and the allocator's overhead.
+const EVENT_BYTES: usize = size_of::<Event>()
+    + size_of::<(VersionKey, EventRef)>()
+    + size_of::<(Bytes, EventRef)>() * 10 / 7
+    + 48;
 
-/// Memory of a revision besides its events: its place in the log, the header of the shared slice, and the frame of its
-/// log entry.
+/// Memory of a revision besides its events: its place in the log, the header of the shared slice,
+/// and the frame of its log entry.
 const REVISION_BYTES: usize = 168;
 
-/// Number of events that are sorted together while ranges are read, unless a reader needs them sooner. Sorting them one
-/// by one takes three times as long. A reader that finds this many waits for 4 ms. The first range after many puts may
-/// find a whole unsorted memtable, and waits for some 25 ms.
+/// Number of events that are sorted together while ranges are read, unless a reader needs them
+/// sooner. Sorting them one by one takes three times as long. A reader that finds this many waits
+/// for 4 ms. The first range after many puts may find a whole unsorted memtable, and waits for some
+/// 25 ms.
 const SORT_BATCH: usize = 8192;
 
 /// Head, membership and other changed records for a flush, fixed when the memtable is frozen.
@@ -167,7 +195,14 @@ pub(crate) struct FlushMetadata {
 impl FlushMetadata {
     /// All changed records other than those of keys, by stored key.
     pub(crate) fn beside_keys(&self) -> impl Iterator<Item = (&Bytes, &Option<Bytes>)> {
-        [self.leases.get(), &self.facts, &self.tenants, &self.key_counts].into_iter().flatten()
+        [
+            self.leases.get(),
+            &self.facts,
+            &self.tenants,
+            &self.key_counts,
+        ]
+        .into_iter()
+        .flatten()
     }
 }
 
@@ -179,7 +214,8 @@ pub(crate) struct Memtable {
     /// The events of each revision after `base`.
     log: boxcar::Vec<Arc<[Event]>>,
     runs: boxcar::Vec<Run>,
-    /// The last event of each key, except those in `runs`. Written after `log`, so that every event here is also there.
+    /// The last event of each key, except those in `runs`. Written after `log`, so that every event
+    /// here is also there.
     newest: DashMap<Bytes, EventRef>,
     /// All events, except those in `runs`.
     versions: SkipMap<VersionKey, EventRef>,
@@ -217,7 +253,10 @@ impl Memtable {
 
     /// The next memtable, for the revisions after `base`.
     pub(crate) fn successor(&self, base: Revision) -> Self {
-        Self { expects_readers: self.has_readers.load(Ordering::Relaxed), ..Self::new(base) }
+        Self {
+            expects_readers: self.has_readers.load(Ordering::Relaxed),
+            ..Self::new(base)
+        }
     }
 
     pub(crate) const fn base(&self) -> Revision {
@@ -232,15 +271,23 @@ impl Memtable {
     /// Adds the next revision. Only the machine calls this.
     pub(crate) fn add(&self, change: &Change) {
         let at = self.log.push(Arc::clone(&change.events));
-        assert_eq!(self.revision(at), change.revision, "revisions follow each other");
-        let (mut bytes, mut lot) = (REVISION_BYTES, self.lot.load(Ordering::Relaxed));
+        assert_eq!(
+            self.revision(at),
+            change.revision,
+            "revisions follow each other"
+        );
+        let mut bytes = REVISION_BYTES;
+        let mut lot = self.lot.load(Ordering::Relaxed);
         for places in ascending(&change.events) {
             let is_run = places.len() >= RUN_EVENTS_MIN;
             for at in places.clone() {
                 let event = &change.events[at];
                 bytes += memory_of_event(event);
                 if !is_run {
-                    self.newest.insert(event.kv.key.clone(), EventRef::new(Arc::clone(&change.events), at));
+                    self.newest.insert(
+                        event.kv.key.clone(),
+                        EventRef::new(Arc::clone(&change.events), at),
+                    );
                     lot += 1;
                 }
             }
@@ -260,21 +307,29 @@ impl Memtable {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// The event that created the newest version of `key` at or before `at`, if it is in this memtable.
+    /// The event that created the newest version of `key` at or before `at`, if it is in this
+    /// memtable.
     pub(crate) fn find(&self, key: &Bytes, at: Revision) -> Option<EventRef> {
         let in_runs = self.runs(at).filter_map(|run| run.find(key));
-        in_runs.chain(self.find_single(key, at)).max_by_key(|event| event.kv.mod_revision)
+        in_runs
+            .chain(self.find_single(key, at))
+            .max_by_key(|event| event.kv.mod_revision)
     }
 
     /// The runs up to `at`.
     pub(crate) fn runs(&self, at: Revision) -> impl Iterator<Item = &Run> {
         // The iterator of the vector would look into all its buckets, also if it is empty.
-        (0..).map_while(|place| self.runs.get(place)).take_while(move |run| run.revision <= at)
+        (0..)
+            .map_while(|place| self.runs.get(place))
+            .take_while(move |run| run.revision <= at)
     }
 
-    /// Approximate [weight](crate::DataSize::weight) of the data that the runs have removed from a range.
+    /// Approximate [weight](crate::DataSize::weight) of the data that the runs have removed from a
+    /// range.
     pub(crate) fn garbage_within(&self, range: &KeyRange) -> i64 {
-        self.runs(Revision::new(i64::MAX)).map(|run| run.garbage_within(range)).sum()
+        self.runs(Revision::new(i64::MAX))
+            .map(|run| run.garbage_within(range))
+            .sum()
     }
 
     fn find_single(&self, key: &Bytes, at: Revision) -> Option<EventRef> {
@@ -282,12 +337,15 @@ impl Memtable {
         if newest.kv.mod_revision <= at {
             return Some(newest);
         }
-        let entry = self.versions(at).range(VersionKey::new(key.clone(), at)..).next()?;
+        let entry = self
+            .versions(at)
+            .range(VersionKey::new(key.clone(), at)..)
+            .next()?;
         (entry.key().key == *key).then(|| entry.value().clone())
     }
 
-    /// Versions by key, the newest first, for reads of ranges, except those in [runs](Self::runs). All up to `at` are
-    /// included, which must have been added, and some later ones.
+    /// Versions by key, the newest first, for reads of ranges, except those in [runs](Self::runs).
+    /// All up to `at` are included, which must have been added, and some later ones.
     pub(crate) fn versions(&self, at: Revision) -> &SkipMap<VersionKey, EventRef> {
         let until = at.min(self.revision(self.log.count()).previous());
         if self.sorted.load(Ordering::Acquire) < until.get() {
@@ -304,7 +362,8 @@ impl Memtable {
         for (place, event) in self.sort_groups(sorted.next(), until, is_single) {
             self.versions.insert(place, event);
         }
-        self.sorted.store(sorted.max(until).get(), Ordering::Release);
+        self.sorted
+            .store(sorted.max(until).get(), Ordering::Release);
     }
 
     /// All versions up to `until`, by key, the newest first.
@@ -312,14 +371,17 @@ impl Memtable {
         self.sort_groups(Revision::ZERO, until, |_| true)
     }
 
-    /// The versions created from `from` to `until`, of those [groups](ascending) that pass the filter.
+    /// The versions created from `from` to `until`, of those [groups](ascending) that pass the
+    /// filter.
     fn sort_groups(
         &self,
         from: Revision,
         until: Revision,
         filter: impl Fn(&Range<usize>) -> bool,
     ) -> Vec<(VersionKey, EventRef)> {
-        let changes = self.changes(from).take_while(|(revision, _)| *revision <= until);
+        let changes = self
+            .changes(from)
+            .take_while(|(revision, _)| *revision <= until);
         let events = changes.flat_map(|(revision, events)| {
             ascending(events).filter(&filter).flatten().map(move |at| {
                 let event = EventRef::new(Arc::clone(events), at);
@@ -332,29 +394,42 @@ impl Memtable {
     }
 
     /// The events of each revision from `from` on.
-    pub(crate) fn changes(&self, from: Revision) -> impl Iterator<Item = (Revision, &Arc<[Event]>)> {
+    pub(crate) fn changes(
+        &self,
+        from: Revision,
+    ) -> impl Iterator<Item = (Revision, &Arc<[Event]>)> {
         let first = usize::try_from(from.get() - self.base.get() - 1).unwrap_or(0);
         (first..).map_while(|at| Some((self.revision(at), self.log.get(at)?)))
     }
 
     /// The revision at a position in the log.
     fn revision(&self, at: usize) -> Revision {
-        Revision::new(self.base.get() + 1 + i64::try_from(at).expect("fewer revisions than fit in memory"))
+        Revision::new(
+            self.base.get() + 1 + i64::try_from(at).expect("fewer revisions than fit in memory"),
+        )
     }
 
     /// Ends the growth of this memtable. Must be called only once.
     pub(crate) fn freeze(&self, metadata: FlushMetadata) {
-        assert!(self.metadata.set(metadata).is_ok(), "a memtable is frozen once");
+        assert!(
+            self.metadata.set(metadata).is_ok(),
+            "a memtable is frozen once"
+        );
     }
 
     pub(crate) fn metadata(&self) -> &FlushMetadata {
-        self.metadata.get().expect("only a frozen memtable is flushed")
+        self.metadata
+            .get()
+            .expect("only a frozen memtable is flushed")
     }
 }
 
 /// The memory that an event keeps alive in a memtable, in bytes.
 pub(crate) fn memory_of_event(event: &Event) -> usize {
-    let previous = event.previous.as_ref().map_or(0, |previous| previous.value.len());
+    let previous = event
+        .previous
+        .as_ref()
+        .map_or(0, |previous| previous.value.len());
     EVENT_BYTES + event.kv.key.len() + event.kv.value.len() + previous
 }
 
@@ -364,8 +439,20 @@ mod tests {
 
     fn put(key: usize, revision: Revision) -> Change {
         let key = Bytes::from(format!("{key:05}"));
-        let kv = KeyValue { key, mod_revision: revision, ..KeyValue::default() };
-        Change { revision, events: [Event { kind: EventKind::Put, kv, previous: None }].into() }
+        let kv = KeyValue {
+            key,
+            mod_revision: revision,
+            ..KeyValue::default()
+        };
+        Change {
+            revision,
+            events: [Event {
+                kind: EventKind::Put,
+                kv,
+                previous: None,
+            }]
+            .into(),
+        }
     }
 
     #[test]
@@ -383,16 +470,34 @@ mod tests {
         };
         let last = add(&memtable, SORT_BATCH, &mut keys);
         assert!(memtable.versions.is_empty(), "nobody reads them");
-        assert_eq!(memtable.versions(last.previous()).len(), SORT_BATCH - 1, "as many as the reader may see");
+        assert_eq!(
+            memtable.versions(last.previous()).len(),
+            SORT_BATCH - 1,
+            "as many as the reader may see"
+        );
         let last = add(&memtable, SORT_BATCH, &mut keys);
-        assert_eq!(memtable.versions.len(), 2 * SORT_BATCH, "somebody reads them: a full lot is sorted");
-        let order: Vec<_> = memtable.versions(last).iter().map(|entry| entry.key().clone()).collect();
+        assert_eq!(
+            memtable.versions.len(),
+            2 * SORT_BATCH,
+            "somebody reads them: a full lot is sorted"
+        );
+        let order: Vec<_> = memtable
+            .versions(last)
+            .iter()
+            .map(|entry| entry.key().clone())
+            .collect();
         assert!(order.is_sorted(), "by key, the newest first");
-        let older = memtable.find(&Bytes::from_static(b"00000"), last.previous()).map(|event| event.kv.mod_revision);
+        let older = memtable
+            .find(&Bytes::from_static(b"00000"), last.previous())
+            .map(|event| event.kv.mod_revision);
         assert_eq!(older, Some(last.previous()));
 
         let next = memtable.successor(last);
         add(&next, SORT_BATCH, &mut (0..SORT_BATCH));
-        assert_eq!(next.versions.len(), SORT_BATCH, "readers are expected here as well");
+        assert_eq!(
+            next.versions.len(),
+            SORT_BATCH,
+            "readers are expected here as well"
+        );
     }
 }

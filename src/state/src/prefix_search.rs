@@ -1,7 +1,8 @@
 //! Search for the entries of a map whose prefixes begin a key.
 //!
-//! Clients choose the prefixes and the keys, and one delete can have 100,000 keys. So a search reuses the result for the previous key, and
-//! examines only the entries that share more with the new key. Ascending keys then need about one step each.
+//! Clients choose the prefixes and the keys, and one delete can have 100,000 keys. So a search
+//! reuses the result for the previous key, and examines only the entries that share more with the
+//! new key. Ascending keys then need about one step each.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -11,7 +12,8 @@ use bytes::Bytes;
 /// The searches in one map. After an insertion into the map, begin with a new value.
 #[derive(Debug)]
 pub struct PrefixSearch {
-    /// The last byte of all prefixes in the map, if it is known. A search then needs at most one step for each such byte of the key.
+    /// The last byte of all prefixes in the map, if it is known. A search then needs at most one
+    /// step for each such byte of the key.
     separator: Option<u8>,
     previous_key: Option<Bytes>,
     /// Lengths of the prefixes that begin the previous key, in ascending order.
@@ -19,13 +21,19 @@ pub struct PrefixSearch {
 }
 
 impl PrefixSearch {
-    /// Creates the searches for a map. If `separator` is given, all its prefixes end with this byte.
+    /// Creates the searches for a map. If `separator` is given, all its prefixes end with this
+    /// byte.
     #[must_use]
     pub const fn new(separator: Option<u8>) -> Self {
-        Self { separator, previous_key: None, lengths: Vec::new() }
+        Self {
+            separator,
+            previous_key: None,
+            lengths: Vec::new(),
+        }
     }
 
-    /// Visits the entries of `map` whose prefixes begin `key`, the longest first. Calls `passed` with each other prefix that costs a step.
+    /// Visits the entries of `map` whose prefixes begin `key`, the longest first. Calls `passed`
+    /// with each other prefix that costs a step.
     pub fn visit<T>(
         &mut self,
         map: &mut BTreeMap<Bytes, T>,
@@ -33,13 +41,19 @@ impl PrefixSearch {
         mut passed: impl FnMut(&Bytes),
         mut visit: impl FnMut(&Bytes, &mut T),
     ) {
-        let first_unknown =
-            self.previous_key.replace(key.clone()).map_or(0, |previous| common_length(&previous, key) + 1);
+        let first_unknown = self
+            .previous_key
+            .replace(key.clone())
+            .map_or(0, |previous| common_length(&previous, key) + 1);
         self.lengths.retain(|length| *length < first_unknown);
-        let (known, mut rest) = (self.lengths.len(), Some(&key[..]));
-        while let Some(longest) =
-            rest.and_then(|rest| self.longest_prefix(rest)).filter(|longest| longest.len() >= first_unknown)
-            && let Some((prefix, _)) = map.range::<[u8], _>((Bound::Unbounded, Bound::Included(longest))).next_back()
+        let known = self.lengths.len();
+        let mut rest = Some(&key[..]);
+        while let Some(longest) = rest
+            .and_then(|rest| self.longest_prefix(rest))
+            .filter(|longest| longest.len() >= first_unknown)
+            && let Some((prefix, _)) = map
+                .range::<[u8], _>((Bound::Unbounded, Bound::Included(longest)))
+                .next_back()
             && let common = common_length(prefix, longest)
             && common >= first_unknown
         {
@@ -62,8 +76,12 @@ impl PrefixSearch {
 
     /// The longest part of `key` that can be a prefix in the map.
     fn longest_prefix<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
-        let Some(separator) = self.separator else { return Some(key) };
-        key.iter().rposition(|byte| *byte == separator).map(|last| &key[..=last])
+        let Some(separator) = self.separator else {
+            return Some(key);
+        };
+        key.iter()
+            .rposition(|byte| *byte == separator)
+            .map(|last| &key[..=last])
     }
 }
 
@@ -71,7 +89,12 @@ impl PrefixSearch {
 fn common_length(a: &[u8], b: &[u8]) -> usize {
     let words = a.as_chunks::<16>().0.iter().zip(b.as_chunks::<16>().0);
     let equal = 16 * words.take_while(|(a, b)| a == b).count();
-    equal + a[equal..].iter().zip(&b[equal..]).take_while(|(a, b)| a == b).count()
+    equal
+        + a[equal..]
+            .iter()
+            .zip(&b[equal..])
+            .take_while(|(a, b)| a == b)
+            .count()
 }
 
 #[cfg(test)]
@@ -93,7 +116,8 @@ mod tests {
             let mut search = PrefixSearch::new(separator);
             for key in keys.into_iter().map(Bytes::from) {
                 let expected = map.keys().rev().filter(|prefix| key.starts_with(prefix)).cloned();
-                let (expected, mut found) = (Vec::from_iter(expected), Vec::new());
+                let expected = Vec::from_iter(expected);
+                let mut found = Vec::new();
                 search.visit(&mut map, &key, |_| (), |prefix, ()| found.push(prefix.clone()));
                 prop_assert_eq!(found, expected);
             }
@@ -102,12 +126,19 @@ mod tests {
 
     #[test]
     fn ascending_keys_pass_their_common_neighbours_once() {
-        let mut map: BTreeMap<Bytes, ()> =
-            (0..50).map(|length| (format!("{}a", "b".repeat(length)).into(), ())).collect();
-        let (mut search, mut steps) = (PrefixSearch::new(None), 0);
+        let mut map: BTreeMap<Bytes, ()> = (0..50)
+            .map(|length| (format!("{}a", "b".repeat(length)).into(), ()))
+            .collect();
+        let mut search = PrefixSearch::new(None);
+        let mut steps = 0;
         for number in 100..200 {
             let key = Bytes::from(format!("{}{number}", "b".repeat(60)));
-            search.visit(&mut map, &key, |_| steps += 1, |prefix, ()| panic!("{prefix:?} does not begin the key"));
+            search.visit(
+                &mut map,
+                &key,
+                |_| steps += 1,
+                |prefix, ()| panic!("{prefix:?} does not begin the key"),
+            );
         }
         assert_eq!(steps, 50);
     }

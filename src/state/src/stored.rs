@@ -1,5 +1,5 @@
-//! Versions and events in the store: the newest version of each key by key, superseded ones by key and successor,
-//! events by revision.
+//! Versions and events in the store: the newest version of each key by key, superseded ones by key
+//! and successor, events by revision.
 
 use std::ops::Bound;
 
@@ -17,7 +17,8 @@ const STEPS_MAX: usize = 32;
 /// The state of a key in one layer.
 pub(crate) struct Candidate {
     pub(crate) key: Bytes,
-    /// Revision of the version or the deletion. Zero in the store, where it is older than in the layers above.
+    /// Revision of the version or the deletion. Zero in the store, where it is older than in the
+    /// layers above.
     pub(crate) revision: Revision,
     /// `None` if the key was deleted there.
     pub(crate) version: Option<Version>,
@@ -26,17 +27,30 @@ pub(crate) struct Candidate {
 impl Candidate {
     /// The state after an event in a memtable.
     pub(crate) fn recent(event: EventRef) -> Self {
-        let (key, revision) = (event.kv.key.clone(), event.kv.mod_revision);
-        Self { key, revision, version: event.live().is_some().then_some(Version::Recent(event)) }
+        let key = event.kv.key.clone();
+        let revision = event.kv.mod_revision;
+        Self {
+            key,
+            revision,
+            version: event.live().is_some().then_some(Version::Recent(event)),
+        }
     }
 
     /// A decoded version of the store.
     pub(crate) fn whole(kv: KeyValue) -> Self {
-        Self { key: kv.key.clone(), revision: Revision::ZERO, version: Some(Version::Whole(kv)) }
+        Self {
+            key: kv.key.clone(),
+            revision: Revision::ZERO,
+            version: Some(Version::Whole(kv)),
+        }
     }
 
     fn stored(key: Bytes, record: Bytes) -> Self {
-        Self { key, revision: Revision::ZERO, version: Some(Version::Stored(record)) }
+        Self {
+            key,
+            revision: Revision::ZERO,
+            version: Some(Version::Stored(record)),
+        }
     }
 }
 
@@ -53,20 +67,34 @@ pub(crate) enum Version {
 /// The newest version of a key, if it is live.
 pub(crate) fn newest_of(view: &dyn View, key: &Bytes) -> Result<Option<KeyValue>, Fault> {
     let record = view.get(&format::current_key(key))?;
-    record.map(|record| format::decode_version(key.clone(), record)).transpose()
+    record
+        .map(|record| format::decode_version(key.clone(), record))
+        .transpose()
 }
 
 /// The version of a key that lived at `at` and has been superseded.
-pub(crate) fn superseded_of(view: &dyn View, key: &Bytes, at: Revision) -> Result<Option<KeyValue>, Fault> {
+pub(crate) fn superseded_of(
+    view: &dyn View,
+    key: &Bytes,
+    at: Revision,
+) -> Result<Option<KeyValue>, Fault> {
     let first = format::history_key(key, at.next());
     let last = format::history_key(key, Revision::new(i64::MAX));
-    let Some(next) = view.range(Bound::Included(&first), Bound::Included(&last)).next() else { return Ok(None) };
+    let Some(next) = view
+        .range(Bound::Included(&first), Bound::Included(&last))
+        .next()
+    else {
+        return Ok(None);
+    };
     let kv = format::decode_version(key.clone(), next?.1)?;
     Ok(Some(kv).filter(|kv| kv.mod_revision <= at))
 }
 
 /// The newest version of each live key.
-pub(crate) fn newest<'a>(view: &'a dyn View, range: &KeyRange) -> impl Iterator<Item = Result<Candidate, Fault>> + 'a {
+pub(crate) fn newest<'a>(
+    view: &'a dyn View,
+    range: &KeyRange,
+) -> impl Iterator<Item = Result<Candidate, Fault>> + 'a {
     let (start, end) = format::current_bounds(range);
     let entries = view.range(Bound::Included(&start), end.as_ref().map(AsRef::as_ref));
     entries.map(|entry| {
@@ -107,7 +135,14 @@ impl<'a> HistoryScan<'a> {
     pub(crate) fn new(view: &'a dyn View, range: &KeyRange, at: Revision) -> Self {
         let (start, end) = format::history_bounds(range);
         let entries = view.range(Bound::Included(&start), end.as_ref().map(AsRef::as_ref));
-        Self { view, end, at, entries, done: None, steps: 0 }
+        Self {
+            view,
+            end,
+            at,
+            entries,
+            done: None,
+            steps: 0,
+        }
     }
 
     /// Skips an entry: by one step, or by a seek to the first version that can match.
@@ -115,7 +150,10 @@ impl<'a> HistoryScan<'a> {
         self.steps += 1;
         if self.steps > STEPS_MAX {
             let start = key.with_successor(last);
-            self.entries = self.view.range(Bound::Excluded(&start), self.end.as_ref().map(AsRef::as_ref));
+            self.entries = self.view.range(
+                Bound::Excluded(&start),
+                self.end.as_ref().map(AsRef::as_ref),
+            );
             self.steps = 0;
         }
     }
@@ -156,10 +194,15 @@ pub(crate) fn events(
     from: Position,
     last: Revision,
 ) -> impl Iterator<Item = Result<(Position, Event), Fault>> {
-    let (start, end) = (format::log_key(from), format::log_key(Position { revision: last, sub: u32::MAX }));
-    view.range(Bound::Included(&start), Bound::Included(&end)).map(|entry| {
-        let (stored, record) = entry?;
-        let position = format::decode_log_key(&stored)?;
-        Ok((position, format::decode_event(position.revision, record)?))
-    })
+    let start = format::log_key(from);
+    let end = format::log_key(Position {
+        revision: last,
+        sub: u32::MAX,
+    });
+    view.range(Bound::Included(&start), Bound::Included(&end))
+        .map(|entry| {
+            let (stored, record) = entry?;
+            let position = format::decode_log_key(&stored)?;
+            Ok((position, format::decode_event(position.revision, record)?))
+        })
 }

@@ -7,10 +7,16 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::TlsError;
 
-/// The common name in the subject of a certificate in DER, if it has one that is not empty. Of several, the last counts, as in Go.
+/// The common name in the subject of a certificate in DER, if it has one that is not empty. Of
+/// several, the last counts, as in Go.
 pub(crate) fn common_name(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
-    let name = certificate.subject().iter_common_name().last()?.as_str().ok()?;
+    let name = certificate
+        .subject()
+        .iter_common_name()
+        .last()?
+        .as_str()
+        .ok()?;
     Some(name.to_owned()).filter(|name| !name.is_empty())
 }
 
@@ -39,7 +45,9 @@ impl AllowedName {
     pub(crate) fn new(name: &CertifiedName) -> Result<Self, TlsError> {
         Ok(match name {
             CertifiedName::Host(host) => {
-                let refused = |error| TlsError::Policy(format!("{host:?} is not a name or an address: {error}"));
+                let refused = |error| {
+                    TlsError::Policy(format!("{host:?} is not a name or an address: {error}"))
+                };
                 Self::Host(ServerName::try_from(host.clone()).map_err(refused)?)
             }
             CertifiedName::Common(name) => Self::Common(name.clone()),

@@ -23,13 +23,14 @@ use crate::verifiers::Servers;
 /// Servers that a client trusts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trust {
-    /// Servers with a certificate of the authorities in a file (PEM). The certificate must contain the called name.
+    /// Servers with a certificate of the authorities in a file (PEM). The certificate must contain
+    /// the called name.
     Authorities(PathBuf),
-    /// Servers with a certificate of an authority that this machine trusts. The certificate must contain the called
-    /// name.
+    /// Servers with a certificate of an authority that this machine trusts. The certificate must
+    /// contain the called name.
     Machine,
-    /// All servers. This protects against eavesdroppers, but not against a man in the middle. It is for certificates
-    /// that members have made themselves.
+    /// All servers. This protects against eavesdroppers, but not against a man in the middle. It is
+    /// for certificates that members have made themselves.
     AnyServer,
 }
 
@@ -68,7 +69,9 @@ impl Connector {
             Trust::Machine => files.push(authorities_of_machine()?),
             Trust::AnyServer => {}
         }
-        Ok(Self { config: Reloading::new(files, move || client.config())? })
+        Ok(Self {
+            config: Reloading::new(files, move || client.config())?,
+        })
     }
 
     /// Performs the client's part of a handshake with `name`.
@@ -80,7 +83,9 @@ impl Connector {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        TlsConnector::from(self.config.current().await).connect(name, stream).await
+        TlsConnector::from(self.config.current().await)
+            .connect(name, stream)
+            .await
     }
 }
 
@@ -96,7 +101,12 @@ impl Client {
             Trust::Machine => Some(usable_roots(&authorities_of_machine()?)?),
             Trust::AnyServer => None,
         };
-        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(Servers { trusted, algorithms }));
+        let builder = builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Servers {
+                trusted,
+                algorithms,
+            }));
         let mut config = match &self.identity {
             Some((cert, key)) => {
                 let identity = certified_key(certificates(cert)?, private_key(key)?, &provider);
@@ -105,12 +115,17 @@ impl Client {
             }
             None => builder.with_no_client_auth(),
         };
-        config.alpn_protocols = self.protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
+        config.alpn_protocols = self
+            .protocols
+            .iter()
+            .map(|name| name.as_bytes().to_vec())
+            .collect();
         Ok(config)
     }
 }
 
-/// A chain with its private key. Unlike rustls, this function also accepts a certificate of X.509 v1, as etcd's clients do.
+/// A chain with its private key. Unlike rustls, this function also accepts a certificate of X.509
+/// v1, as etcd's clients do.
 fn certified_key(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,

@@ -24,14 +24,21 @@ pub enum TlsError {
 /// Explains rustls's error about a certificate and its key, with a hint for the operator.
 pub(crate) fn unusable_pair(cert: &Path, key: &Path, error: rustls::Error) -> TlsError {
     match error {
-        rustls::Error::InconsistentKeys(_) => {
-            unusable(key, format!("this key does not belong to the certificate in {}", cert.display()))
-        }
+        rustls::Error::InconsistentKeys(_) => unusable(
+            key,
+            format!(
+                "this key does not belong to the certificate in {}",
+                cert.display()
+            ),
+        ),
         error => unusable(key, error),
     }
 }
 
 /// Returns the error for the file at `path`, which cannot be used because of `reason`.
 pub(crate) fn unusable(path: &Path, reason: impl ToString) -> TlsError {
-    TlsError::File { path: path.to_owned(), reason: reason.to_string() }
+    TlsError::File {
+        path: path.to_owned(),
+        reason: reason.to_string(),
+    }
 }

@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
-use tokio_rustls::rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use tokio_rustls::rustls::pki_types::{
+    CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
+};
 use webpki::anchor_from_trusted_cert;
 
 use crate::TlsError;
@@ -17,11 +19,15 @@ const P521_REFUSED: &str = "keys of the curve P-521 are not supported: use one o
 /// The authorities in a file.
 pub(crate) fn roots(path: &Path) -> Result<TrustStore, TlsError> {
     let certificates = certificates(path)?;
-    if certificates.iter().all(|certificate| is_of_p521(certificate)) {
+    if certificates
+        .iter()
+        .all(|certificate| is_of_p521(certificate))
+    {
         return Err(unusable(path, P521_REFUSED));
     }
     for (number, certificate) in (1..).zip(&certificates) {
-        let malformed = |error| unusable(path, format!("certificate {number} is malformed: {error}"));
+        let malformed =
+            |error| unusable(path, format!("certificate {number} is malformed: {error}"));
         anchor_from_trusted_cert(certificate).map_err(malformed)?;
     }
     Ok(TrustStore::new(certificates))
@@ -35,21 +41,34 @@ const AUTHORITIES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// Returns the file with the authorities that this machine trusts: the one in `SSL_CERT_FILE`, or the one of the
-/// distribution.
+/// Returns the file with the authorities that this machine trusts: the one in `SSL_CERT_FILE`, or
+/// the one of the distribution.
 pub(crate) fn authorities_of_machine() -> Result<PathBuf, TlsError> {
     if let Some(path) = std::env::var_os("SSL_CERT_FILE") {
         return Ok(path.into());
     }
-    let found = AUTHORITIES.into_iter().map(Path::new).find(|path| path.exists());
-    let missing = || unusable(Path::new(AUTHORITIES[0]), "no authorities are installed here (ca-certificates)");
+    let found = AUTHORITIES
+        .into_iter()
+        .map(Path::new)
+        .find(|path| path.exists());
+    let missing = || {
+        unusable(
+            Path::new(AUTHORITIES[0]),
+            "no authorities are installed here (ca-certificates)",
+        )
+    };
     found.map(Path::to_owned).ok_or_else(missing)
 }
 
-/// Returns the usable authorities in a file of the machine. Such a file may also contain unsupported ones.
+/// Returns the usable authorities in a file of the machine. Such a file may also contain
+/// unsupported ones.
 pub(crate) fn usable_roots(path: &Path) -> Result<TrustStore, TlsError> {
     let roots = TrustStore::new(certificates(path)?);
-    if roots.names().is_empty() { Err(unusable(path, "there is no authority in it")) } else { Ok(roots) }
+    if roots.names().is_empty() {
+        Err(unusable(path, "there is no authority in it"))
+    } else {
+        Ok(roots)
+    }
 }
 
 /// The certificates in a file, of which there is at least one.
@@ -65,7 +84,11 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 /// The private key in a file.
 pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     let key = PrivateKeyDer::from_pem_file(path).map_err(|error| unusable(path, error))?;
-    if is_of_p521(key.secret_der()) { Err(unusable(path, P521_REFUSED)) } else { Ok(key) }
+    if is_of_p521(key.secret_der()) {
+        Err(unusable(path, P521_REFUSED))
+    } else {
+        Ok(key)
+    }
 }
 
 fn is_of_p521(der: &[u8]) -> bool {
@@ -73,9 +96,16 @@ fn is_of_p521(der: &[u8]) -> bool {
 }
 
 /// Returns the revocation lists in a file. A file without PEM counts as one list in DER.
-pub(crate) fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
+pub(crate) fn revocation_lists(
+    path: &Path,
+) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
     let content = std::fs::read(path).map_err(|error| unusable(path, error))?;
-    let lists: Result<Vec<_>, pem::Error> = CertificateRevocationListDer::pem_slice_iter(&content).collect();
+    let lists: Result<Vec<_>, pem::Error> =
+        CertificateRevocationListDer::pem_slice_iter(&content).collect();
     let lists = lists.map_err(|error| unusable(path, error))?;
-    Ok(if lists.is_empty() { vec![CertificateRevocationListDer::from(content)] } else { lists })
+    Ok(if lists.is_empty() {
+        vec![CertificateRevocationListDer::from(content)]
+    } else {
+        lists
+    })
 }

@@ -1,5 +1,5 @@
-//! Warnings about failed handshakes. Strangers can cause any number of them, so the log gets at most one in ten
-//! seconds.
+//! Warnings about failed handshakes. Strangers can cause any number of them, so the log gets at
+//! most one in ten seconds.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,11 +23,14 @@ struct WarningRate {
 }
 
 impl HandshakeWarnings {
-    /// Logs the reason of a failed handshake. `callers` is the kind of the caller. A closed connection causes no
-    /// warning, because health probes close theirs.
+    /// Logs the reason of a failed handshake. `callers` is the kind of the caller. A closed
+    /// connection causes no warning, because health probes close theirs.
     pub fn warn(&self, callers: &'static str, address: Option<SocketAddr>, error: &io::Error) {
         let address = address.map_or_else(|| "unknown".to_owned(), |address| address.to_string());
-        if !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied) {
+        if !matches!(
+            error.kind(),
+            io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied
+        ) {
             tracing::debug!(address, %error, "a TLS handshake ended early");
         } else if let Some(left_out) = self.0.lock().take_turn(Instant::now()) {
             tracing::warn!(address, %error, left_out, "the TLS handshake with a {callers} failed");
@@ -36,7 +39,8 @@ impl HandshakeWarnings {
 }
 
 impl WarningRate {
-    /// Returns how many warnings were left out since the last one, or `None` if the next one is not due yet.
+    /// Returns how many warnings were left out since the last one, or `None` if the next one is not
+    /// due yet.
     fn take_turn(&mut self, now: Instant) -> Option<u64> {
         if self.last.is_some_and(|last| now < last + INTERVAL) {
             self.left_out += 1;
@@ -53,8 +57,10 @@ mod tests {
 
     #[test]
     fn one_warning_in_an_interval_counts_the_others() {
-        let (mut rate, begun) = (WarningRate::default(), Instant::now());
-        let turns = [0, 1, 9, 10, 19, 20].map(|second| rate.take_turn(begun + Duration::from_secs(second)));
+        let mut rate = WarningRate::default();
+        let begun = Instant::now();
+        let turns =
+            [0, 1, 9, 10, 19, 20].map(|second| rate.take_turn(begun + Duration::from_secs(second)));
         assert_eq!(turns, [Some(0), None, None, Some(2), None, Some(1)]);
     }
 }

@@ -1,8 +1,9 @@
-//! TLS from files: both sides of a connection, trusted certificates, and new files without a restart.
+//! TLS from files: both sides of a connection, trusted certificates, and new files without a
+//! restart.
 //!
-//! It uses rustls with ring. Changed files apply to new connections, and open connections continue. If a changed file
-//! is unusable, the last valid files stay in use, and the log shows a warning. Each error about a file contains its
-//! path.
+//! It uses rustls with ring. Changed files apply to new connections, and open connections continue.
+//! If a changed file is unusable, the last valid files stay in use, and the log shows a warning.
+//! Each error about a file contains its path.
 //!
 //! Sockets, deadlines and the rights of a certified name belong to other crates.
 

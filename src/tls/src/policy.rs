@@ -26,7 +26,9 @@ impl FromStr for Version {
         match name {
             "TLS1.2" => Ok(Self::Tls12),
             "TLS1.3" => Ok(Self::Tls13),
-            other => Err(TlsError::Policy(format!("{other:?} is not a version of TLS; there are TLS1.2 and TLS1.3"))),
+            other => Err(TlsError::Policy(format!(
+                "{other:?} is not a version of TLS; there are TLS1.2 and TLS1.3"
+            ))),
         }
     }
 }
@@ -40,21 +42,37 @@ impl fmt::Display for Version {
     }
 }
 
-/// Cipher suites of TLS 1.2 by name, in order of preference. Those of TLS 1.3 are always enabled with that version.
+/// Cipher suites of TLS 1.2 by name, in order of preference. Those of TLS 1.3 are always enabled
+/// with that version.
 const SUITES: [(&str, SupportedCipherSuite); 6] = [
-    ("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", ring::cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384),
-    ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", ring::cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256),
+    (
+        "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
+        ring::cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
+    ),
+    (
+        "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
+        ring::cipher_suite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
+    ),
     (
         "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
         ring::cipher_suite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
     ),
-    ("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", ring::cipher_suite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384),
-    ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", ring::cipher_suite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256),
-    ("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256", ring::cipher_suite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256),
+    (
+        "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
+        ring::cipher_suite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
+    ),
+    (
+        "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+        ring::cipher_suite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+    ),
+    (
+        "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
+        ring::cipher_suite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+    ),
 ];
 
-/// Further names of suites in Go. They have no effect: those of TLS 1.3 are always enabled, and those of TLS 1.2 are
-/// not safe.
+/// Further names of suites in Go. They have no effect: those of TLS 1.3 are always enabled, and
+/// those of TLS 1.2 are not safe.
 const IGNORED_SUITES: [&str; 19] = [
     "TLS_AES_128_GCM_SHA256",
     "TLS_AES_256_GCM_SHA384",
@@ -90,40 +108,60 @@ pub struct Policy {
 impl Default for Policy {
     /// TLS 1.2 and 1.3 with all suites.
     fn default() -> Self {
-        Self { min: Version::Tls12, max: Version::Tls13, suites: Vec::new(), ignored_suites: Vec::new() }
+        Self {
+            min: Version::Tls12,
+            max: Version::Tls13,
+            suites: Vec::new(),
+            ignored_suites: Vec::new(),
+        }
     }
 }
 
 impl Policy {
-    /// Accepts the versions from `min` to `max`, and only the named suites of TLS 1.2. Without names, all suites are
-    /// accepted. Names are those of Go, including its older names of the ChaCha20 suites. If names are given, but none
-    /// of a supported suite of TLS 1.2, only TLS 1.3 is accepted.
+    /// Accepts the versions from `min` to `max`, and only the named suites of TLS 1.2. Without
+    /// names, all suites are accepted. Names are those of Go, including its older names of the
+    /// ChaCha20 suites. If names are given, but none of a supported suite of TLS 1.2, only TLS 1.3
+    /// is accepted.
     ///
     /// # Errors
     ///
-    /// No version remains, a suite is unknown, or suites are named although TLS 1.2 is not accepted.
+    /// No version remains, a suite is unknown, or suites are named although TLS 1.2 is not
+    /// accepted.
     pub fn new(min: Version, max: Version, suites: &[String]) -> Result<Self, TlsError> {
         if min > max {
-            return Err(TlsError::Policy(format!("there is no version from {min} to {max}")));
+            return Err(TlsError::Policy(format!(
+                "there is no version from {min} to {max}"
+            )));
         }
         if min == Version::Tls13 && !suites.is_empty() {
-            return Err(TlsError::Policy("cipher suites cannot be chosen when only TLS1.3 is spoken".to_owned()));
+            return Err(TlsError::Policy(
+                "cipher suites cannot be chosen when only TLS1.3 is spoken".to_owned(),
+            ));
         }
-        let (ignored, chosen): (Vec<_>, Vec<_>) =
-            suites.iter().cloned().partition(|name| IGNORED_SUITES.contains(&name.as_str()));
+        let (ignored, chosen): (Vec<_>, Vec<_>) = suites
+            .iter()
+            .cloned()
+            .partition(|name| IGNORED_SUITES.contains(&name.as_str()));
         let is_tls12_left = suites.is_empty() || !chosen.is_empty();
         if max == Version::Tls12 && !is_tls12_left {
-            return Err(TlsError::Policy(format!("TLS1.2 is not spoken with any of {}", ignored.join(", "))));
+            return Err(TlsError::Policy(format!(
+                "TLS1.2 is not spoken with any of {}",
+                ignored.join(", ")
+            )));
         }
         Ok(Self {
             min: if is_tls12_left { min } else { Version::Tls13 },
             max,
-            suites: chosen.iter().map(|name| place_of_suite(name)).collect::<Result<_, _>>()?,
+            suites: chosen
+                .iter()
+                .map(|name| place_of_suite(name))
+                .collect::<Result<_, _>>()?,
             ignored_suites: ignored,
         })
     }
 
-    /// Named suites without effect: those of TLS 1.3, which are always enabled, and those that are not safe.
+    /// Named suites without effect: those of TLS 1.3, which are always enabled, and those that are
+    /// not safe.
     #[must_use]
     pub fn ignored_suites(&self) -> &[String] {
         &self.ignored_suites
@@ -137,22 +175,29 @@ impl Policy {
         }
     }
 
-    /// Returns ring with the accepted suites. The default provider of the process would depend on its other libraries.
+    /// Returns ring with the accepted suites. The default provider of the process would depend on
+    /// its other libraries.
     pub(crate) fn provider(&self) -> Arc<CryptoProvider> {
         let mut provider = ring::default_provider();
         if !self.suites.is_empty() {
             let chosen: Vec<_> = self.suites.iter().map(|place| SUITES[*place].1).collect();
-            provider.cipher_suites.retain(|suite| suite.tls13().is_some() || chosen.contains(suite));
+            provider
+                .cipher_suites
+                .retain(|suite| suite.tls13().is_some() || chosen.contains(suite));
         }
         Arc::new(provider)
     }
 }
 
 fn place_of_suite(name: &str) -> Result<usize, TlsError> {
-    let place = SUITES.iter().position(|(known, _)| *known == name || known.strip_suffix("_SHA256") == Some(name));
+    let place = SUITES
+        .iter()
+        .position(|(known, _)| *known == name || known.strip_suffix("_SHA256") == Some(name));
     place.ok_or_else(|| {
         let known = SUITES.map(|(name, _)| name).join(", ");
-        TlsError::Policy(format!("{name:?} is not a cipher suite that is spoken; there are {known}"))
+        TlsError::Policy(format!(
+            "{name:?} is not a cipher suite that is spoken; there are {known}"
+        ))
     })
 }
 
@@ -170,9 +215,19 @@ mod tests {
         for (min, max, suites, reason) in [
             ("TLS1.1", "TLS1.3", &[][..], "not a version"),
             ("TLS1.3", "TLS1.2", &[], "no version from TLS1.3 to TLS1.2"),
-            ("TLS1.3", "TLS1.3", &["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"], "cannot be chosen"),
+            (
+                "TLS1.3",
+                "TLS1.3",
+                &["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"],
+                "cannot be chosen",
+            ),
             ("TLS1.2", "TLS1.3", &["TLS_NO_SUCH"], "not a cipher suite"),
-            ("TLS1.2", "TLS1.2", &["TLS_RSA_WITH_RC4_128_SHA"], "not spoken with any of TLS_RSA_WITH_RC4_128_SHA"),
+            (
+                "TLS1.2",
+                "TLS1.2",
+                &["TLS_RSA_WITH_RC4_128_SHA"],
+                "not spoken with any of TLS_RSA_WITH_RC4_128_SHA",
+            ),
         ] {
             let error = policy(min, max, suites).expect_err(reason).to_string();
             assert!(error.contains(reason), "{error}");
@@ -181,28 +236,64 @@ mod tests {
 
     #[test]
     fn chosen_suites_are_the_only_ones_of_tls_1_2() {
-        let chosen = ["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305"];
-        let provider = policy("TLS1.2", "TLS1.3", &chosen).expect("a policy").provider();
-        let newer = provider.cipher_suites.iter().filter(|suite| suite.tls13().is_some()).count();
+        let chosen = [
+            "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+            "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305",
+        ];
+        let provider = policy("TLS1.2", "TLS1.3", &chosen)
+            .expect("a policy")
+            .provider();
+        let newer = provider
+            .cipher_suites
+            .iter()
+            .filter(|suite| suite.tls13().is_some())
+            .count();
         assert_eq!((newer, provider.cipher_suites.len()), (3, 3 + 2));
         assert_eq!(Policy::default().provider().cipher_suites.len(), 9);
     }
 
     #[test]
     fn suites_of_go_that_are_not_spoken_are_left_out() {
-        let some = policy("TLS1.2", "TLS1.3", &["TLS_AES_128_GCM_SHA256", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"]);
+        let some = policy(
+            "TLS1.2",
+            "TLS1.3",
+            &[
+                "TLS_AES_128_GCM_SHA256",
+                "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+            ],
+        );
         let some = some.expect("a policy");
-        assert_eq!((some.ignored_suites().len(), some.provider().cipher_suites.len()), (1, 3 + 1));
+        assert_eq!(
+            (
+                some.ignored_suites().len(),
+                some.provider().cipher_suites.len()
+            ),
+            (1, 3 + 1)
+        );
         for name in IGNORED_SUITES {
             let none = policy("TLS1.2", "TLS1.3", &[name]).expect(name);
-            assert_eq!(none.versions(), [&version::TLS13], "{name}: TLS 1.2 is not spoken with other suites");
+            assert_eq!(
+                none.versions(),
+                [&version::TLS13],
+                "{name}: TLS 1.2 is not spoken with other suites"
+            );
         }
     }
 
     #[test]
     fn versions_are_those_in_between() {
         assert_eq!(Policy::default().versions().len(), 2);
-        assert_eq!(policy("TLS1.2", "TLS1.2", &[]).expect("a policy").versions(), [&version::TLS12]);
-        assert_eq!(policy("TLS1.3", "TLS1.3", &[]).expect("a policy").versions(), [&version::TLS13]);
+        assert_eq!(
+            policy("TLS1.2", "TLS1.2", &[])
+                .expect("a policy")
+                .versions(),
+            [&version::TLS12]
+        );
+        assert_eq!(
+            policy("TLS1.3", "TLS1.3", &[])
+                .expect("a policy")
+                .versions(),
+            [&version::TLS13]
+        );
     }
 }

@@ -1,10 +1,12 @@
 //! A value derived from files, which is derived again when they change.
 //!
-//! There is no task for it: each use of the value compares the content of the files, at most once a second. Times and
-//! lengths are not sufficient, because a file can be replaced by one of the same length within a tick of the clock.
+//! There is no task for it: each use of the value compares the content of the files, at most once a
+//! second. Times and lengths are not sufficient, because a file can be replaced by one of the same
+//! length within a tick of the clock.
 //!
-//! If the present files are invalid, the last valid value stays in use, and the log reports it until it is fixed. Links
-//! are followed, so the replacement of a whole directory (as in Kubernetes) is detected.
+//! If the present files are invalid, the last valid value stays in use, and the log reports it
+//! until it is fixed. Links are followed, so the replacement of a whole directory (as in
+//! Kubernetes) is detected.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
@@ -49,7 +51,9 @@ impl<T> Clone for Reloading<T> {
 
 impl<T: std::fmt::Debug> std::fmt::Debug for Inner<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Inner").field("files", &self.files).finish_non_exhaustive()
+        f.debug_struct("Inner")
+            .field("files", &self.files)
+            .finish_non_exhaustive()
     }
 }
 
@@ -64,9 +68,17 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         make: impl Fn() -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Self, TlsError> {
         // Fingerprints come first: a write between them and `make` then counts as a change.
-        let looked = Mutex::new(Looked { at: Instant::now(), fingerprints: fingerprints(&files) });
+        let looked = Mutex::new(Looked {
+            at: Instant::now(),
+            fingerprints: fingerprints(&files),
+        });
         let value = ArcSwap::from_pointee(make()?);
-        Ok(Self(Arc::new(Inner { value, make: Box::new(make), files, looked })))
+        Ok(Self(Arc::new(Inner {
+            value,
+            make: Box::new(make),
+            files,
+            looked,
+        })))
     }
 
     /// Returns the value of the files as they were at most a second ago.

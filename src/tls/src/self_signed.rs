@@ -1,4 +1,5 @@
-//! Certificates that a member makes for itself. They allow TLS without an authority (etcd's `--auto-tls`).
+//! Certificates that a member makes for itself. They allow TLS without an authority (etcd's
+//! `--auto-tls`).
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -6,7 +7,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use rcgen::{
-    Certificate, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose,
+    Certificate, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair,
+    KeyUsagePurpose,
 };
 use time::{Duration, OffsetDateTime};
 
@@ -51,8 +53,8 @@ pub(crate) fn pair_in(folder: &Path) -> (PathBuf, PathBuf) {
     (folder.join("cert.pem"), folder.join("key.pem"))
 }
 
-/// Makes a key, and a certificate for a member that serves and calls as `hosts`, and writes both. The certificate does
-/// not expire unless `sign` changes that.
+/// Makes a key, and a certificate for a member that serves and calls as `hosts`, and writes both.
+/// The certificate does not expire unless `sign` changes that.
 ///
 /// # Errors
 ///
@@ -62,12 +64,19 @@ pub(crate) fn make_pair(
     hosts: &[String],
     sign: impl FnOnce(CertificateParams, &KeyPair) -> Result<Certificate, rcgen::Error>,
 ) -> Result<(), TlsError> {
-    let failed = |error: rcgen::Error| TlsError::Policy(format!("no certificate can be made for {hosts:?}: {error}"));
+    let failed = |error: rcgen::Error| {
+        TlsError::Policy(format!("no certificate can be made for {hosts:?}: {error}"))
+    };
     let mut params = CertificateParams::new(hosts).map_err(failed)?;
     params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::OrganizationName, "quorate");
+    params
+        .distinguished_name
+        .push(DnType::OrganizationName, "quorate");
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    params.extended_key_usages = vec![
+        ExtendedKeyUsagePurpose::ServerAuth,
+        ExtendedKeyUsagePurpose::ClientAuth,
+    ];
     let key = KeyPair::generate().map_err(failed)?;
     let certificate = sign(params, &key).map_err(failed)?;
     let (cert_file, key_file) = pair_in(folder);
@@ -79,6 +88,13 @@ pub(crate) fn make_pair(
 /// Writes a file, which gets this mode if it is new.
 pub(crate) fn write(path: &Path, content: &[u8], mode: u32) -> Result<(), TlsError> {
     let mut options = OpenOptions::new();
-    let opened = options.write(true).create(true).truncate(true).mode(mode).open(path);
-    opened.and_then(|mut file| file.write_all(content)).map_err(|error| unusable(path, error))
+    let opened = options
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(mode)
+        .open(path);
+    opened
+        .and_then(|mut file| file.write_all(content))
+        .map_err(|error| unusable(path, error))
 }

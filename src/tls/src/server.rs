@@ -35,7 +35,8 @@ pub enum Callers {
         trusted_ca: PathBuf,
         /// Revocation list for the certificates, PEM or DER.
         crl: Option<PathBuf>,
-        /// Names of which the certificate must contain one. Without any, all valid certificates are accepted.
+        /// Names of which the certificate must contain one. Without any, all valid certificates are
+        /// accepted.
         allowed: Vec<CertifiedName>,
         /// Whether the common name of the certificate is the caller's user.
         names_user: bool,
@@ -75,20 +76,46 @@ impl Acceptor {
     pub fn new(server: Server) -> Result<Self, TlsError> {
         let mut files = vec![server.cert.clone(), server.key.clone()];
         let mut allowed = None;
-        if let Callers::Certified { trusted_ca, crl, allowed: names, .. } = &server.callers {
+        if let Callers::Certified {
+            trusted_ca,
+            crl,
+            allowed: names,
+            ..
+        } = &server.callers
+        {
             files.push(trusted_ca.clone());
             files.extend(crl.clone());
-            let names: Vec<_> = names.iter().map(AllowedName::new).collect::<Result<_, _>>()?;
+            let names: Vec<_> = names
+                .iter()
+                .map(AllowedName::new)
+                .collect::<Result<_, _>>()?;
             allowed = Some(names).filter(|names| !names.is_empty());
         }
-        let names_user = matches!(server.callers, Callers::Certified { names_user: true, .. });
-        Ok(Self { config: Reloading::new(files, move || server.config())?, allowed, names_user })
+        let names_user = matches!(
+            server.callers,
+            Callers::Certified {
+                names_user: true,
+                ..
+            }
+        );
+        Ok(Self {
+            config: Reloading::new(files, move || server.config())?,
+            allowed,
+            names_user,
+        })
     }
 
     /// The user of a caller that [`Self::accept`] has accepted, if its certificate names one.
     #[must_use]
     pub fn user_of<S>(&self, stream: &TlsStream<S>) -> Option<String> {
-        common_name(stream.get_ref().1.peer_certificates().filter(|_| self.names_user)?.first()?)
+        common_name(
+            stream
+                .get_ref()
+                .1
+                .peer_certificates()
+                .filter(|_| self.names_user)?
+                .first()?,
+        )
     }
 
     /// Performs the server's part of a handshake.
@@ -101,7 +128,11 @@ impl Acceptor {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let config = self.config.current().await;
-        let stream = match TlsAcceptor::from(config).accept(stream).into_fallible().await {
+        let stream = match TlsAcceptor::from(config)
+            .accept(stream)
+            .into_fallible()
+            .await
+        {
             Ok(stream) => stream,
             Err((error, stream)) => {
                 drain(stream).await;
@@ -120,9 +151,9 @@ impl Acceptor {
     }
 }
 
-/// Reads and discards the data of a refused caller, until the caller closes the connection. In TLS 1.3 the caller is
-/// already sending its request. If the server closed the connection meanwhile, the caller would get a broken
-/// connection, and would not read the alert with the reason.
+/// Reads and discards the data of a refused caller, until the caller closes the connection. In TLS
+/// 1.3 the caller is already sending its request. If the server closed the connection meanwhile,
+/// the caller would get a broken connection, and would not read the alert with the reason.
 async fn drain(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     let draining = async {
         stream.shutdown().await?;
@@ -143,7 +174,11 @@ impl Server {
         let mut config = builder
             .with_single_cert(certificates(&self.cert)?, private_key(&self.key)?)
             .map_err(|error| unusable_pair(&self.cert, &self.key, error))?;
-        config.alpn_protocols = self.protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
+        config.alpn_protocols = self
+            .protocols
+            .iter()
+            .map(|name| name.as_bytes().to_vec())
+            .collect();
         if matches!(self.callers, Callers::Certified { .. }) {
             // A resumed handshake checks no certificate, so it would accept an expired one.
             config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -152,15 +187,23 @@ impl Server {
     }
 
     fn verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-        let Callers::Certified { trusted_ca, crl, .. } = &self.callers else {
+        let Callers::Certified {
+            trusted_ca, crl, ..
+        } = &self.callers
+        else {
             return Ok(WebPkiClientVerifier::no_client_auth());
         };
         let mut trusted = roots(trusted_ca)?;
         if let Some(crl) = crl {
             for list in revocation_lists(crl)? {
-                trusted.revoke(&list).map_err(|error| unusable(crl, error))?;
+                trusted
+                    .revoke(&list)
+                    .map_err(|error| unusable(crl, error))?;
             }
         }
-        Ok(Arc::new(verifiers::Callers::new(trusted, self.policy.provider().signature_verification_algorithms)))
+        Ok(Arc::new(verifiers::Callers::new(
+            trusted,
+            self.policy.provider().signature_verification_algorithms,
+        )))
     }
 }

@@ -1,11 +1,14 @@
 //! The trusted authorities, the revoked certificates, and the check of a certificate against them.
 //!
-//! webpki searches the chain of an ordinary certificate. It ignores the dates and the extensions of a trusted certificate, and the key usage of
-//! an intermediate. So this module checks each issuer of the chain too, and it checks all revocations.
+//! webpki searches the chain of an ordinary certificate. It ignores the dates and the extensions of
+//! a trusted certificate, and the key usage of an intermediate. So this module checks each issuer
+//! of the chain too, and it checks all revocations.
 //!
-//! Go trusts two kinds of certificates that webpki refuses for their form: those with `CA:TRUE`, which `openssl req -x509` makes, and those of
-//! X.509 v1, which `openssl x509 -req` makes without extensions. Such a certificate is trusted only if it is in the trusted file, or if an
-//! authority in that file has signed it without an intermediate. Time, purpose, critical extensions and revocation count as for any certificate.
+//! Go trusts two kinds of certificates that webpki refuses for their form: those with `CA:TRUE`,
+//! which `openssl req -x509` makes, and those of X.509 v1, which `openssl x509 -req` makes without
+//! extensions. Such a certificate is trusted only if it is in the trusted file, or if an authority
+//! in that file has signed it without an intermediate. Time, purpose, critical extensions and
+//! revocation count as for any certificate.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -19,7 +22,8 @@ use tokio_rustls::rustls::{CertificateError, DistinguishedName, OtherError};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
 use x509_parser::prelude::{
-    ASN1Time, CertificateRevocationList, FromDer, ParsedExtension, X509Certificate, X509Name, X509Version,
+    ASN1Time, CertificateRevocationList, FromDer, ParsedExtension, X509Certificate, X509Name,
+    X509Version,
 };
 
 /// Purpose for which a certificate is presented.
@@ -29,8 +33,8 @@ pub(crate) enum Purpose {
     Calling,
 }
 
-/// Maximum number of intermediate certificates that count. The search for a path can try all their orders. Further ones are ignored, because
-/// some programs send their whole bundle.
+/// Maximum number of intermediate certificates that count. The search for a path can try all their
+/// orders. Further ones are ignored, because some programs send their whole bundle.
 const INTERMEDIATES_MAX: usize = 5;
 
 /// An authority of a chain that may not sign this chain.
@@ -58,7 +62,8 @@ pub(crate) struct TrustStore {
     revoked: BTreeSet<(String, Vec<u8>)>,
 }
 
-/// A name without its case and its string types. A list and a certificate can encode one issuer differently (RFC 5280, section 7.1).
+/// A name without its case and its string types. A list and a certificate can encode one issuer
+/// differently (RFC 5280, section 7.1).
 fn comparable(name: &X509Name<'_>) -> String {
     name.to_string().to_lowercase()
 }
@@ -68,22 +73,37 @@ fn has_form_of_authority(certificate: &X509Certificate<'_>) -> bool {
 }
 
 /// The public key of a certificate of X.509 v1, which rustls cannot read.
-pub(crate) fn key_of_v1(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'static>> {
-    let certificate = parse(certificate).ok().filter(|certificate| certificate.version() == X509Version::V1)?;
-    Some(SubjectPublicKeyInfoDer::from(certificate.public_key().raw.to_vec()))
+pub(crate) fn key_of_v1(
+    certificate: &CertificateDer<'_>,
+) -> Option<SubjectPublicKeyInfoDer<'static>> {
+    let certificate = parse(certificate)
+        .ok()
+        .filter(|certificate| certificate.version() == X509Version::V1)?;
+    Some(SubjectPublicKeyInfoDer::from(
+        certificate.public_key().raw.to_vec(),
+    ))
 }
 
 impl TrustStore {
     /// Trusts the usable ones of these authorities.
     pub(crate) fn new(authorities: Vec<CertificateDer<'static>>) -> Self {
-        let with_anchor = |one: CertificateDer<'static>| Some((anchor_from_trusted_cert(&one).ok()?.to_owned(), one));
+        let with_anchor = |one: CertificateDer<'static>| {
+            Some((anchor_from_trusted_cert(&one).ok()?.to_owned(), one))
+        };
         let (anchors, authorities) = authorities.into_iter().filter_map(with_anchor).unzip();
-        Self { authorities, anchors, revoked: BTreeSet::new() }
+        Self {
+            authorities,
+            anchors,
+            revoked: BTreeSet::new(),
+        }
     }
 
     /// The names of the authorities. A caller chooses its certificate by them.
     pub(crate) fn names(&self) -> Vec<DistinguishedName> {
-        self.anchors.iter().map(|anchor| DistinguishedName::in_sequence(&anchor.subject)).collect()
+        self.anchors
+            .iter()
+            .map(|anchor| DistinguishedName::in_sequence(&anchor.subject))
+            .collect()
     }
 
     /// Refuses the certificates of a revocation list from now on.
@@ -91,17 +111,28 @@ impl TrustStore {
     /// # Errors
     ///
     /// The defect of the list.
-    pub(crate) fn revoke(&mut self, list: &CertificateRevocationListDer<'_>) -> Result<(), &'static str> {
+    pub(crate) fn revoke(
+        &mut self,
+        list: &CertificateRevocationListDer<'_>,
+    ) -> Result<(), &'static str> {
         let Ok(([], list)) = CertificateRevocationList::from_der(list) else {
             return Err("this is not a revocation list");
         };
         // The only critical extension of an entry names another issuer (RFC 5280, section 5.3.3).
-        if list.iter_revoked_certificates().any(|one| one.extensions().iter().any(|extension| extension.critical)) {
-            return Err("indirect revocation lists are not supported: use one list for each authority");
+        if list
+            .iter_revoked_certificates()
+            .any(|one| one.extensions().iter().any(|extension| extension.critical))
+        {
+            return Err(
+                "indirect revocation lists are not supported: use one list for each authority",
+            );
         }
-        let serials = list.iter_revoked_certificates().map(|one| one.raw_serial().to_vec());
+        let serials = list
+            .iter_revoked_certificates()
+            .map(|one| one.raw_serial().to_vec());
         let issuer = comparable(list.issuer());
-        self.revoked.extend(serials.map(|serial| (issuer.clone(), serial)));
+        self.revoked
+            .extend(serials.map(|serial| (issuer.clone(), serial)));
         Ok(())
     }
 
@@ -119,10 +150,17 @@ impl TrustStore {
     ) -> Result<(), CertificateError> {
         let parsed = parse(certificate)?;
         self.check_alone(&parsed, purpose, now)?;
-        if self.authorities.iter().any(|authority| authority.as_ref() == certificate.as_ref()) {
+        if self
+            .authorities
+            .iter()
+            .any(|authority| authority.as_ref() == certificate.as_ref())
+        {
             Ok(())
         } else if has_form_of_authority(&parsed) {
-            let issuers = self.authorities.iter().filter(|one| parse(one).is_ok_and(|one| has_signed(&one, &parsed)));
+            let issuers = self
+                .authorities
+                .iter()
+                .filter(|one| parse(one).is_ok_and(|one| has_signed(&one, &parsed)));
             self.check_any_issuer(issuers, 0, (purpose, now))
         } else {
             let between = &between[..between.len().min(INTERMEDIATES_MAX)];
@@ -142,8 +180,16 @@ impl TrustStore {
             for (below, one) in path.intermediate_certificates().enumerate() {
                 self.check_issuer(&one.der(), below, (purpose, now))?;
             }
-            let roots = self.anchors.iter().zip(&self.authorities).filter(|(anchor, _)| *anchor == path.anchor());
-            self.check_any_issuer(roots.map(|(_, root)| root), path.intermediate_certificates().count(), (purpose, now))
+            let roots = self
+                .anchors
+                .iter()
+                .zip(&self.authorities)
+                .filter(|(anchor, _)| *anchor == path.anchor());
+            self.check_any_issuer(
+                roots.map(|(_, root)| root),
+                path.intermediate_certificates().count(),
+                (purpose, now),
+            )
         };
         let refusal = Cell::new(None);
         let accepts = |path: &VerifiedPath<'_>| {
@@ -157,11 +203,21 @@ impl TrustStore {
             Purpose::Calling => KeyUsage::client_auth(),
         };
         let end = EndEntityCert::try_from(certificate).map_err(of_webpki)?;
-        let path = end.verify_for_usage(algorithms.all, &self.anchors, between, now, usage, None, Some(&accepts));
-        path.map(|_| ()).map_err(|error| refusal.take().unwrap_or_else(|| of_webpki(error)))
+        let path = end.verify_for_usage(
+            algorithms.all,
+            &self.anchors,
+            between,
+            now,
+            usage,
+            None,
+            Some(&accepts),
+        );
+        path.map(|_| ())
+            .map_err(|error| refusal.take().unwrap_or_else(|| of_webpki(error)))
     }
 
-    /// As [`Self::check_issuer`], for one of several certificates. A renewed authority can be in the file twice.
+    /// As [`Self::check_issuer`], for one of several certificates. A renewed authority can be in
+    /// the file twice.
     fn check_any_issuer<'a>(
         &self,
         issuers: impl Iterator<Item = &'a CertificateDer<'static>>,
@@ -169,10 +225,13 @@ impl TrustStore {
         usage: (Purpose, UnixTime),
     ) -> Result<(), CertificateError> {
         let outcomes = issuers.map(|issuer| self.check_issuer(issuer, below, usage));
-        outcomes.reduce(Result::or).unwrap_or(Err(CertificateError::UnknownIssuer))
+        outcomes
+            .reduce(Result::or)
+            .unwrap_or(Err(CertificateError::UnknownIssuer))
     }
 
-    /// Checks that a certificate may sign a chain with this number of intermediates `below` it (RFC 5280, section 6.1.4).
+    /// Checks that a certificate may sign a chain with this number of intermediates `below` it (RFC
+    /// 5280, section 6.1.4).
     fn check_issuer(
         &self,
         issuer: &CertificateDer<'_>,
@@ -180,10 +239,17 @@ impl TrustStore {
         (purpose, now): (Purpose, UnixTime),
     ) -> Result<(), CertificateError> {
         let issuer = parse(issuer)?;
-        let length_max = issuer.basic_constraints().ok().flatten().and_then(|one| one.value.path_len_constraint);
+        let length_max = issuer
+            .basic_constraints()
+            .ok()
+            .flatten()
+            .and_then(|one| one.value.path_len_constraint);
         let reason = if !has_form_of_authority(&issuer) {
             "it lacks CA:TRUE".to_owned()
-        } else if !issuer.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign())) {
+        } else if !issuer
+            .key_usage()
+            .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+        {
             "it lacks the key usage keyCertSign".to_owned()
         } else if length_max.is_some_and(|max| below > max as usize) {
             "the chain exceeds its pathlen".to_owned()
@@ -193,7 +259,9 @@ impl TrustStore {
             return Ok(());
         };
         let name = issuer.subject().to_string();
-        Err(CertificateError::Other(OtherError(Arc::new(InvalidAuthority { name, reason }))))
+        Err(CertificateError::Other(OtherError(Arc::new(
+            InvalidAuthority { name, reason },
+        ))))
     }
 
     /// Checks the dates, the extensions and the revocation of a certificate.
@@ -205,8 +273,15 @@ impl TrustStore {
     ) -> Result<(), CertificateError> {
         check_time(certificate, now)?;
         check_extensions(certificate, purpose)?;
-        let id = (comparable(certificate.issuer()), certificate.raw_serial().to_vec());
-        if self.revoked.contains(&id) { Err(CertificateError::Revoked) } else { Ok(()) }
+        let id = (
+            comparable(certificate.issuer()),
+            certificate.raw_serial().to_vec(),
+        );
+        if self.revoked.contains(&id) {
+            Err(CertificateError::Revoked)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -227,7 +302,9 @@ fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>,
 }
 
 fn check_time(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
-    let now = i64::try_from(now.as_secs()).ok().and_then(|secs| ASN1Time::from_timestamp(secs).ok());
+    let now = i64::try_from(now.as_secs())
+        .ok()
+        .and_then(|secs| ASN1Time::from_timestamp(secs).ok());
     let now = now.ok_or(CertificateError::BadEncoding)?;
     if now < certificate.validity().not_before {
         Err(CertificateError::NotValidYet)
@@ -238,8 +315,12 @@ fn check_time(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Ce
     }
 }
 
-/// Checks the purpose and the critical extensions. As in Go, name constraints apply only to the certificates below their own.
-fn check_extensions(certificate: &X509Certificate<'_>, purpose: Purpose) -> Result<(), CertificateError> {
+/// Checks the purpose and the critical extensions. As in Go, name constraints apply only to the
+/// certificates below their own.
+fn check_extensions(
+    certificate: &X509Certificate<'_>,
+    purpose: Purpose,
+) -> Result<(), CertificateError> {
     for extension in certificate.extensions() {
         let is_understood = matches!(
             extension.parsed_extension(),
@@ -254,7 +335,9 @@ fn check_extensions(certificate: &X509Certificate<'_>, purpose: Purpose) -> Resu
             return Err(CertificateError::UnhandledCriticalExtension);
         }
     }
-    let purposes = certificate.extended_key_usage().map_err(|_| CertificateError::BadEncoding)?;
+    let purposes = certificate
+        .extended_key_usage()
+        .map_err(|_| CertificateError::BadEncoding)?;
     let serves = purposes.is_none_or(|purposes| {
         let named = match purpose {
             Purpose::Serving => purposes.value.server_auth,
@@ -262,10 +345,15 @@ fn check_extensions(certificate: &X509Certificate<'_>, purpose: Purpose) -> Resu
         };
         named || purposes.value.any
     });
-    if serves { Ok(()) } else { Err(CertificateError::InvalidPurpose) }
+    if serves {
+        Ok(())
+    } else {
+        Err(CertificateError::InvalidPurpose)
+    }
 }
 
-/// Whether `authority` has signed this certificate. An authority with name constraints never counts, because only webpki checks these.
+/// Whether `authority` has signed this certificate. An authority with name constraints never
+/// counts, because only webpki checks these.
 fn has_signed(authority: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
     let is_constrained = !matches!(authority.name_constraints(), Ok(None));
     let algorithm = &certificate.signature_algorithm.algorithm;
@@ -273,5 +361,7 @@ fn has_signed(authority: &X509Certificate<'_>, certificate: &X509Certificate<'_>
     authority.subject().as_raw() == certificate.issuer().as_raw()
         && !is_constrained
         && !is_weak
-        && certificate.verify_signature(Some(authority.public_key())).is_ok()
+        && certificate
+            .verify_signature(Some(authority.public_key()))
+            .is_ok()
 }

@@ -1,14 +1,20 @@
-//! Verification of the other side in a handshake: the [`TrustStore`] checks its certificate, and rustls checks its signature.
+//! Verification of the other side in a handshake: the [`TrustStore`] checks its certificate, and
+//! rustls checks its signature.
 
-use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use tokio_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::crypto::{
-    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key,
+    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+    verify_tls13_signature_with_raw_key,
 };
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use tokio_rustls::rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use tokio_rustls::rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
+};
 use webpki::RawPublicKeyEntity;
 
 use crate::trust_store::{Purpose, TrustStore, key_of_v1};
@@ -70,7 +76,11 @@ pub(crate) struct Callers {
 
 impl Callers {
     pub(crate) fn new(trusted: TrustStore, algorithms: WebPkiSupportedAlgorithms) -> Self {
-        Self { authority_names: trusted.names(), trusted, algorithms }
+        Self {
+            authority_names: trusted.names(),
+            trusted,
+            algorithms,
+        }
     }
 }
 
@@ -85,7 +95,8 @@ impl ClientCertVerifier for Callers {
         between: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trusted.check(caller, between, (Purpose::Calling, now), &self.algorithms)?;
+        self.trusted
+            .check(caller, between, (Purpose::Calling, now), &self.algorithms)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -100,10 +111,21 @@ impl ClientCertVerifier for Callers {
         };
         let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
         // In TLS 1.2, a scheme does not name the curve, so it has several algorithms.
-        let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signature.scheme);
+        let schemes = self
+            .algorithms
+            .mapping
+            .iter()
+            .filter(|(scheme, _)| *scheme == signature.scheme);
         let mut algorithms = schemes.flat_map(|(_, algorithms)| *algorithms);
-        let is_valid = algorithms.any(|one| key.verify_signature(*one, message, signature.signature()).is_ok());
-        if is_valid { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
+        let is_valid = algorithms.any(|one| {
+            key.verify_signature(*one, message, signature.signature())
+                .is_ok()
+        });
+        if is_valid {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
+        }
     }
 
     fn verify_tls13_signature(
@@ -113,7 +135,9 @@ impl ClientCertVerifier for Callers {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         match key_of_v1(caller) {
-            Some(key) => verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms),
+            Some(key) => {
+                verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
+            }
             None => verify_tls13_signature(message, caller, signature, &self.algorithms),
         }
     }

@@ -1,8 +1,8 @@
 //! Accepts connections on one socket of the peer port until the member stops.
 //!
-//! It owns the tasks of the connections and awaits them. No error of `accept` ends the loop, and a stop takes a bounded
-//! time. At the limit, a new connection replaces the oldest one that has not finished its handshake. So callers without
-//! credentials cannot keep members out.
+//! It owns the tasks of the connections and awaits them. No error of `accept` ends the loop, and a
+//! stop takes a bounded time. At the limit, a new connection replaces the oldest one that has not
+//! finished its handshake. So callers without credentials cannot keep members out.
 
 use std::collections::VecDeque;
 use std::io;
@@ -32,12 +32,22 @@ const STOP_DEADLINE: Duration = Duration::from_millis(500);
 
 /// The limit of connections of all sockets.
 pub(crate) fn connections_max() -> usize {
-    let files = getrlimit(Resource::Nofile).current.and_then(|files| usize::try_from(files).ok());
-    files.map_or(CONNECTIONS_MAX, |files| CONNECTIONS_MAX.min(files / FILES_PART))
+    let files = getrlimit(Resource::Nofile)
+        .current
+        .and_then(|files| usize::try_from(files).ok());
+    files.map_or(CONNECTIONS_MAX, |files| {
+        CONNECTIONS_MAX.min(files / FILES_PART)
+    })
 }
 
-/// Serves up to `limit` connections to `socket` until the stop signal. Calls in progress then have [`STOP_DEADLINE`] to end.
-pub(crate) async fn accept_all(socket: Socket, tls: Option<Acceptor>, server: ConnectionServer, limit: usize) {
+/// Serves up to `limit` connections to `socket` until the stop signal. Calls in progress then have
+/// [`STOP_DEADLINE`] to end.
+pub(crate) async fn accept_all(
+    socket: Socket,
+    tls: Option<Acceptor>,
+    server: ConnectionServer,
+    limit: usize,
+) {
     let mut tasks = JoinSet::new();
     // The connections that have not finished their handshake, oldest first.
     let mut opening: VecDeque<(AbortHandle, Weak<()>)> = VecDeque::new();
@@ -92,11 +102,14 @@ async fn accept(socket: &Socket) -> (Stream, Option<SocketAddr>) {
     }
 }
 
-/// Whether the caller closed its connection before it was accepted. Such an error does not concern the next connection.
+/// Whether the caller closed its connection before it was accepted. Such an error does not concern
+/// the next connection.
 fn concerns_one_connection(error: &io::Error) -> bool {
     matches!(
         error.kind(),
-        io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset
+        io::ErrorKind::ConnectionRefused
+            | io::ErrorKind::ConnectionAborted
+            | io::ErrorKind::ConnectionReset
     )
 }
 

@@ -1,8 +1,9 @@
 //! HTTP/2 connection to a member, for the client stubs of tonic.
 //!
-//! It uses hyper's connection instead of tonic's channel. hyper distinguishes a request that was never sent
-//! ([`CallError::Unreachable`]) from one that may have arrived ([`CallError::Interrupted`]). It also reports the loss
-//! of a connection, so that `reconnector.rs` can decide when to connect again.
+//! It uses hyper's connection instead of tonic's channel. hyper distinguishes a request that was
+//! never sent ([`CallError::Unreachable`]) from one that may have arrived
+//! ([`CallError::Interrupted`]). It also reports the loss of a connection, so that `reconnector.rs`
+//! can decide when to connect again.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -37,9 +38,21 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Wraps an open connection. If it ends with an error, `end` gets the reason.
-    pub(crate) fn new(requests: SendRequest<Body>, origin: Uri, end: Arc<OnceLock<String>>) -> Self {
-        let (is_given_up, multiplexer) = (Arc::default(), Arc::default());
-        Self { requests, origin, opened_at: Instant::now(), is_given_up, multiplexer, end }
+    pub(crate) fn new(
+        requests: SendRequest<Body>,
+        origin: Uri,
+        end: Arc<OnceLock<String>>,
+    ) -> Self {
+        let is_given_up = Arc::default();
+        let multiplexer = Arc::default();
+        Self {
+            requests,
+            origin,
+            opened_at: Instant::now(),
+            is_given_up,
+            multiplexer,
+            end,
+        }
     }
 
     /// Returns a client for the calls of a member.
@@ -51,7 +64,8 @@ impl Connection {
 
     /// Returns the shared stream of questions. The first use opens it.
     pub(crate) fn multiplexer(&self) -> &Multiplexer {
-        self.multiplexer.get_or_init(|| Multiplexer::over(self.client()))
+        self.multiplexer
+            .get_or_init(|| Multiplexer::over(self.client()))
     }
 
     /// Time at which the connection was opened.
@@ -81,7 +95,9 @@ type Checked = MapFrame<Incoming, fn(Frame<Bytes>) -> Frame<Bytes>>;
 
 fn checked(mut response: http::Response<Incoming>) -> http::Response<Checked> {
     status_details::drop_unreadable(response.headers_mut());
-    response.map(|body| body.map_frame(status_details::drop_unreadable_from as fn(Frame<Bytes>) -> Frame<Bytes>))
+    response.map(|body| {
+        body.map_frame(status_details::drop_unreadable_from as fn(Frame<Bytes>) -> Frame<Bytes>)
+    })
 }
 
 impl Service<http::Request<Body>> for Connection {
@@ -89,7 +105,8 @@ impl Service<http::Request<Body>> for Connection {
     type Error = CallError;
     type Future = BoxFuture<'static, Result<Self::Response, CallError>>;
 
-    /// Is always ready. On a lost connection the call itself fails, and its error shows that nothing was sent.
+    /// Is always ready. On a lost connection the call itself fails, and its error shows that
+    /// nothing was sent.
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), CallError>> {
         Poll::Ready(Ok(()))
     }
@@ -101,7 +118,11 @@ impl Service<http::Request<Body>> for Connection {
                 response.map(checked).map_err(|mut failed| {
                     let was_never_sent = failed.take_message().is_some();
                     let reason = failed.into_error().to_string();
-                    if was_never_sent { CallError::Unreachable(reason) } else { CallError::Interrupted(reason) }
+                    if was_never_sent {
+                        CallError::Unreachable(reason)
+                    } else {
+                        CallError::Interrupted(reason)
+                    }
                 })
             })
             .boxed()

@@ -1,7 +1,7 @@
 //! Serves one connection from another member, from its first byte to its last.
 //!
-//! A caller that does not speak HTTP/2 loses its connection after a deadline. When the member stops, calls in progress
-//! continue, and a GOAWAY refuses new ones.
+//! A caller that does not speak HTTP/2 loses its connection after a deadline. When the member
+//! stops, calls in progress continue, and a GOAWAY refuses new ones.
 
 use std::io;
 use std::net::SocketAddr;
@@ -32,8 +32,8 @@ const OPENING_DEADLINE: Duration = Duration::from_secs(5);
 /// Maximum number of simultaneous calls on one connection.
 const STREAMS_MAX: u32 = 1024;
 
-/// Flow-control window for requests, of one stream and of the whole connection: enough to fill a link of 1 Gbit/s with
-/// a round trip of 30 ms.
+/// Flow-control window for requests, of one stream and of the whole connection: enough to fill a
+/// link of 1 Gbit/s with a round trip of 30 ms.
 const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 
@@ -43,9 +43,9 @@ const FRAME_BYTES_MAX: u32 = 256 * 1024;
 /// Largest list of headers in bytes, as HTTP/2 counts them.
 const HEADERS_BYTES_MAX: u32 = 16 * 1024;
 
-/// Number of streams that a caller may open and reset before they are served (rapid reset, CVE-2023-44487). It is high
-/// for a reason: the other members send heartbeats to a starting member and cancel them. When it begins to serve, it
-/// finds all of them since it bound its port.
+/// Number of streams that a caller may open and reset before they are served (rapid reset,
+/// CVE-2023-44487). It is high for a reason: the other members send heartbeats to a starting member
+/// and cancel them. When it begins to serve, it finds all of them since it bound its port.
 const RESET_STREAMS_MAX: usize = 1024;
 
 /// Silence after which a connection gets a ping, and the deadline for the answer.
@@ -93,7 +93,11 @@ impl ConnectionServer {
         handshake: Arc<()>,
     ) {
         let served = match tls {
-            Some(tls) => self.serve_secured(stream, address, tls, handshake).boxed().await,
+            Some(tls) => {
+                self.serve_secured(stream, address, tls, handshake)
+                    .boxed()
+                    .await
+            }
             None => self.serve_http2(stream, handshake).boxed().await,
         };
         if let Err(error) = served {

@@ -1,4 +1,5 @@
-//! Opens an HTTP/2 connection to a member. The URLs of the member are tried in turn, with TLS for `https://`.
+//! Opens an HTTP/2 connection to a member. The URLs of the member are tried in turn, with TLS for
+//! `https://`.
 
 use std::error::Error;
 use std::io;
@@ -18,8 +19,8 @@ use crate::socket::connect;
 use crate::socket::url::PeerUrl;
 use crate::tls::explained;
 
-/// Deadline for the TCP connection to one URL. It is below the second after which TCP repeats a lost SYN, because a new
-/// attempt reaches a returning member sooner.
+/// Deadline for the TCP connection to one URL. It is below the second after which TCP repeats a
+/// lost SYN, because a new attempt reaches a returning member sooner.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Deadline for the TLS handshake, which takes several round trips and some computation.
@@ -34,7 +35,8 @@ const FRAME_BYTES_MAX: u32 = 256 * 1024;
 /// Maximum number of bytes of one request that wait for the network.
 const SEND_BUFFER_BYTES: usize = 1024 * 1024;
 
-/// Kind of traffic on a connection. It decides after how much silence the connection counts as dead.
+/// Kind of traffic on a connection. It decides after how much silence the connection counts as
+/// dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Traffic {
     /// Small calls. A ping without a prompt answer shows that the connection is dead.
@@ -81,26 +83,45 @@ impl Endpoint {
                 Err(reason) => reasons.push(format!("{url}: {reason}")),
             }
         }
-        Err(if reasons.is_empty() { "it has no URL".to_owned() } else { reasons.join("; ") })
+        Err(if reasons.is_empty() {
+            "it has no URL".to_owned()
+        } else {
+            reasons.join("; ")
+        })
     }
 
     async fn open_one(&self, url: &PeerUrl) -> Result<Connection, String> {
         let stream = within(CONNECT_TIMEOUT, connect(url)).await?;
         let end = Arc::default();
         let requests = if url.is_tls() {
-            let tls = self.tls.as_ref().ok_or("https:// without certificates of our own")?;
+            let tls = self
+                .tls
+                .as_ref()
+                .ok_or("https:// without certificates of our own")?;
             let name = ServerName::try_from(url.host.clone()).map_err(|error| error.to_string())?;
-            let stream = within(TLS_TIMEOUT, tls.connect(name, stream)).await.map_err(explained)?;
+            let stream = within(TLS_TIMEOUT, tls.connect(name, stream))
+                .await
+                .map_err(explained)?;
             begin_http2(stream, self.traffic, &end).await
         } else {
             begin_http2(stream, self.traffic, &end).await
         };
-        Ok(Connection::new(requests.map_err(|error| error.to_string())?, url.origin.clone(), end))
+        Ok(Connection::new(
+            requests.map_err(|error| error.to_string())?,
+            url.origin.clone(),
+            end,
+        ))
     }
 }
 
-async fn within<T>(limit: Duration, step: impl Future<Output = io::Result<T>>) -> Result<T, String> {
-    timeout(limit, step).await.map_err(|_| "no connection in time")?.map_err(|error| error.to_string())
+async fn within<T>(
+    limit: Duration,
+    step: impl Future<Output = io::Result<T>>,
+) -> Result<T, String> {
+    timeout(limit, step)
+        .await
+        .map_err(|_| "no connection in time")?
+        .map_err(|error| error.to_string())
 }
 
 async fn begin_http2(
@@ -121,13 +142,18 @@ async fn begin_http2(
         .keep_alive_while_idle(true)
         .handshake(TokioIo::new(stream))
         .await?;
-    // Both tasks end when the connection is lost, or when its last handle is dropped. hyper writes in its own task.
+    // Both tasks end when the connection is lost, or when its last handle is dropped. hyper writes
+    // in its own task.
     tokio::spawn(cork.run());
     let end = Arc::clone(end);
     tokio::spawn(async move {
         if let Err(error) = driver.await {
             // In TLS 1.3, a refusal of the certificate arrives only after the handshake.
-            let reason = explained(error.source().map_or_else(|| error.to_string(), ToString::to_string));
+            let reason = explained(
+                error
+                    .source()
+                    .map_or_else(|| error.to_string(), ToString::to_string),
+            );
             tracing::debug!(reason, "a connection to a member ended");
             let _ = end.set(reason);
         }

@@ -21,19 +21,22 @@ pub enum CallError {
     /// The other side is stopping or not ready yet. The call had no effect.
     #[error("the member is not serving")]
     NotServing,
-    /// The other side could not read the request. The call had no effect. One of the two programs has a bug.
+    /// The other side could not read the request. The call had no effect. One of the two programs
+    /// has a bug.
     #[error("malformed request: {0}")]
     Malformed(String),
 }
 
 impl CallError {
-    /// Whether the other side may have acted on the call, or may still do so. If not, the caller can call another
-    /// member at once.
+    /// Whether the other side may have acted on the call, or may still do so. If not, the caller
+    /// can call another member at once.
     #[must_use]
     pub const fn may_have_happened(&self) -> bool {
         match self {
             Self::Interrupted(_) | Self::Timeout => true,
-            Self::Unreachable(_) | Self::Refused(_) | Self::NotServing | Self::Malformed(_) => false,
+            Self::Unreachable(_) | Self::Refused(_) | Self::NotServing | Self::Malformed(_) => {
+                false
+            }
         }
     }
 }

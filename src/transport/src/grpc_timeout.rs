@@ -12,12 +12,18 @@ const DIGITS_MAX: usize = 8;
 
 /// Returns how long the caller waits. An unreadable value counts as missing.
 pub(crate) fn read(metadata: &MetadataMap) -> Duration {
-    metadata.get("grpc-timeout").and_then(|value| parse(value.to_str().ok()?)).unwrap_or(DEFAULT_TIMEOUT)
+    metadata
+        .get("grpc-timeout")
+        .and_then(|value| parse(value.to_str().ok()?))
+        .unwrap_or(DEFAULT_TIMEOUT)
 }
 
 fn parse(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    if digits.is_empty() || digits.len() > DIGITS_MAX || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+    if digits.is_empty()
+        || digits.len() > DIGITS_MAX
+        || !digits.bytes().all(|byte| byte.is_ascii_digit())
+    {
         return None;
     }
     let count: u64 = digits.parse().ok()?;
@@ -44,11 +50,18 @@ mod tests {
 
     #[test]
     fn values_of_tonic_are_read() {
-        for timeout in [Duration::from_millis(100), Duration::from_secs(5), Duration::from_nanos(1_234_567)] {
+        for timeout in [
+            Duration::from_millis(100),
+            Duration::from_secs(5),
+            Duration::from_nanos(1_234_567),
+        ] {
             let mut request = tonic::Request::new(());
             request.set_timeout(timeout);
             let read = read(request.metadata());
-            assert!(read <= timeout && timeout - read < Duration::from_micros(1), "{read:?}");
+            assert!(
+                read <= timeout && timeout - read < Duration::from_micros(1),
+                "{read:?}"
+            );
         }
     }
 

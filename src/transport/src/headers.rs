@@ -1,7 +1,7 @@
 //! Check of a request's header: whether it is for this member. Every served call begins with it.
 //!
-//! It does not check whether the sender is a member, because only the leader can decide that. Nor does it check whether
-//! the sender's level is supported.
+//! It does not check whether the sender is a member, because only the leader can decide that. Nor
+//! does it check whether the sender's level is supported.
 
 use proto::quoratepb::refusal::Reason;
 use proto::quoratepb::{Header, Refusal};
@@ -19,7 +19,8 @@ pub struct Local {
 ///
 /// # Errors
 ///
-/// The refusal to send back. The cluster is checked before the member, because ids have no meaning in another cluster.
+/// The refusal to send back. The cluster is checked before the member, because ids have no meaning
+/// in another cluster.
 pub fn check(header: Option<&Header>, local: Local) -> Result<(), Refusal> {
     let reason = match header {
         None => Reason::HeaderMissing,
@@ -33,17 +34,28 @@ pub fn check(header: Option<&Header>, local: Local) -> Result<(), Refusal> {
         to: header.map_or(0, |header| header.from),
         ..Header::default()
     };
-    Err(Refusal { reason: reason.into(), receiver: Some(receiver) })
+    Err(Refusal {
+        reason: reason.into(),
+        receiver: Some(receiver),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const LOCAL: Local = Local { cluster_id: 7, member_id: 2 };
+    const LOCAL: Local = Local {
+        cluster_id: 7,
+        member_id: 2,
+    };
 
     fn header() -> Header {
-        Header { cluster_id: 7, from: 1, to: 2, version: 1 }
+        Header {
+            cluster_id: 7,
+            from: 1,
+            to: 2,
+            version: 1,
+        }
     }
 
     #[test]
@@ -55,13 +67,26 @@ mod tests {
     fn each_mismatch_has_its_reason_and_names_the_member_that_refuses() {
         let cases = [
             (None, Reason::HeaderMissing, 0),
-            (Some(Header { cluster_id: 8, to: 3, ..header() }), Reason::OtherCluster, 1),
+            (
+                Some(Header {
+                    cluster_id: 8,
+                    to: 3,
+                    ..header()
+                }),
+                Reason::OtherCluster,
+                1,
+            ),
             (Some(Header { to: 3, ..header() }), Reason::OtherMember, 1),
         ];
         for (header, reason, to) in cases {
             let refusal = check(header.as_ref(), LOCAL).expect_err("a refusal");
             assert_eq!(refusal.reason(), reason, "{header:?}");
-            let receiver = Header { cluster_id: 7, from: 2, to, ..Header::default() };
+            let receiver = Header {
+                cluster_id: 7,
+                from: 2,
+                to,
+                ..Header::default()
+            };
             assert_eq!(refusal.receiver, Some(receiver));
         }
     }

@@ -1,10 +1,11 @@
 //! Calls between members over gRPC.
 //!
-//! [`Peer`] is one member as the others call it, [`Header`] names sender and receiver, and [`CallError`] lists the
-//! failures. [`Network`] opens connections to members, and [`Listener`] serves theirs.
+//! [`Peer`] is one member as the others call it, [`Header`] names sender and receiver, and
+//! [`CallError`] lists the failures. [`Network`] opens connections to members, and [`Listener`]
+//! serves theirs.
 //!
-//! Payloads are bytes here: Raft belongs to the crate `consensus`. A connection and a served member implement the same
-//! trait, so a simulated network only connects the two.
+//! Payloads are bytes here: Raft belongs to the crate `consensus`. A connection and a served member
+//! implement the same trait, so a simulated network only connects the two.
 
 mod error;
 mod peer;
@@ -52,5 +53,6 @@ pub use socket::bind_unix;
 pub use socket::url::unix_path;
 pub use tls::Tls;
 
-/// Largest message between members in bytes: one entry of up to 64 MiB, and 1 MiB for the other fields.
+/// Largest message between members in bytes: one entry of up to 64 MiB, and 1 MiB for the other
+/// fields.
 pub const MESSAGE_BYTES_MAX: usize = 65 * 1024 * 1024;

@@ -22,24 +22,40 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Binds the address of each URL, with TLS for `https://` and `unixs://`. Port 0 selects a free port.
+    /// Binds the address of each URL, with TLS for `https://` and `unixs://`. Port 0 selects a free
+    /// port.
     ///
     /// # Errors
     ///
-    /// The first file that cannot be used, or the first URL that is invalid, or whose address cannot be bound.
+    /// The first file that cannot be used, or the first URL that is invalid, or whose address
+    /// cannot be bound.
     pub async fn bind(urls: &[String], tls: Option<&Tls>) -> Result<Self, SetupError> {
         let tls = tls.map(Tls::acceptor).transpose()?;
-        let mut listener = Self { sockets: Vec::new(), addresses: Vec::new() };
+        let mut listener = Self {
+            sockets: Vec::new(),
+            addresses: Vec::new(),
+        };
         for url in urls {
-            let parsed = PeerUrl::parse(url).map_err(|reason| SetupError::Url { url: url.clone(), reason })?;
+            let parsed = PeerUrl::parse(url).map_err(|reason| SetupError::Url {
+                url: url.clone(),
+                reason,
+            })?;
             if parsed.is_tls() && tls.is_none() {
                 let reason = "https:// needs a certificate and its key".to_owned();
-                return Err(SetupError::Url { url: url.clone(), reason });
+                return Err(SetupError::Url {
+                    url: url.clone(),
+                    reason,
+                });
             }
-            let bind_error = |source| SetupError::Bind { url: url.clone(), source };
+            let bind_error = |source| SetupError::Bind {
+                url: url.clone(),
+                source,
+            };
             let (socket, address) = Socket::bind(&parsed).await.map_err(bind_error)?;
             listener.addresses.push(address);
-            listener.sockets.push((socket, tls.clone().filter(|_| parsed.is_tls())));
+            listener
+                .sockets
+                .push((socket, tls.clone().filter(|_| parsed.is_tls())));
         }
         Ok(listener)
     }
@@ -50,8 +66,9 @@ impl Listener {
         &self.addresses
     }
 
-    /// Passes every call to the present value of `peer`, until `stop` completes. Then it accepts no more connections,
-    /// and ends streams with [`CallError::NotServing`](crate::CallError::NotServing). Other calls have half a second to
+    /// Passes every call to the present value of `peer`, until `stop` completes. Then it accepts no
+    /// more connections, and ends streams with
+    /// [`CallError::NotServing`](crate::CallError::NotServing). Other calls have half a second to
     /// end before their connections close.
     ///
     /// # Cancel safety
@@ -65,15 +82,26 @@ impl Listener {
         self.serve_until(peer, Box::pin(stop))
     }
 
-    fn serve_until(self, peer: watch::Receiver<Arc<dyn Peer>>, stop: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+    fn serve_until(
+        self,
+        peer: watch::Receiver<Arc<dyn Peer>>,
+        stop: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, ()> {
         Box::pin(self.accept_until(peer, stop))
     }
 
-    async fn accept_until(self, peer: watch::Receiver<Arc<dyn Peer>>, stop: BoxFuture<'static, ()>) {
+    async fn accept_until(
+        self,
+        peer: watch::Receiver<Arc<dyn Peer>>,
+        stop: BoxFuture<'static, ()>,
+    ) {
         let stopping = CancellationToken::new();
         let server = ConnectionServer::new(peer, stopping.clone());
         let limit = connections_max() / self.sockets.len().max(1);
-        let accepting = self.sockets.into_iter().map(|(socket, tls)| accept_all(socket, tls, server.clone(), limit));
+        let accepting = self
+            .sockets
+            .into_iter()
+            .map(|(socket, tls)| accept_all(socket, tls, server.clone(), limit));
         let stopped = async {
             stop.await;
             stopping.cancel();

@@ -1,8 +1,8 @@
 //! Many small calls to one member over one stream: the calling side of
 //! [`Ask`](proto::quoratepb::peer_client::PeerClient::ask).
 //!
-//! Each question has exactly one outcome, which shows whether the member may have acted on it. A question had no effect
-//! if it was never sent, or if a stopping member did not read it.
+//! Each question has exactly one outcome, which shows whether the member may have acted on it. A
+//! question had no effect if it was never sent, or if a stopping member did not read it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -75,10 +75,22 @@ impl Multiplexer {
         let over = || CallError::Unreachable("the connection is over".to_owned());
         let id = self.pending.lock().add(answer).ok_or_else(over)?;
         // Removes the question when its caller stops waiting.
-        let _waiting = Waiting { pending: &self.pending, id };
-        let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1);
+        let _waiting = Waiting {
+            pending: &self.pending,
+            id,
+        };
+        let timeout_ms = u32::try_from(timeout.as_millis())
+            .unwrap_or(u32::MAX)
+            .max(1);
         // If the question cannot be sent, `outcome` has the error.
-        let _ = self.queue.send(Question { id, timeout_ms, call: Some(call) }).await;
+        let _ = self
+            .queue
+            .send(Question {
+                id,
+                timeout_ms,
+                call: Some(call),
+            })
+            .await;
         outcome.await.unwrap_or_else(|_| Err(over()))
     }
 }
@@ -101,7 +113,13 @@ impl Pending {
             return None;
         }
         self.last_id += 1;
-        self.questions.insert(self.last_id, Asked { answer, has_left: false });
+        self.questions.insert(
+            self.last_id,
+            Asked {
+                answer,
+                has_left: false,
+            },
+        );
         Some(self.last_id)
     }
 
@@ -113,20 +131,28 @@ impl Pending {
 
     fn settle(&mut self, reply: Reply) {
         // The caller may have stopped waiting.
-        let Some(asked) = self.questions.remove(&reply.id) else { return };
+        let Some(asked) = self.questions.remove(&reply.id) else {
+            return;
+        };
         let outcome = match reply.answer {
             Some(reply::Answer::Failure(failure)) => {
                 let code = Code::from_i32(failure.code);
-                Err(status::read(&Status::with_details(code, failure.message, failure.details)))
+                Err(status::read(&Status::with_details(
+                    code,
+                    failure.message,
+                    failure.details,
+                )))
             }
             Some(answer) => Ok(answer),
-            None => Err(CallError::Interrupted("a reply without an answer".to_owned())),
+            None => Err(CallError::Interrupted(
+                "a reply without an answer".to_owned(),
+            )),
         };
         let _ = asked.answer.send(outcome);
     }
 
-    /// Ends all questions without a reply. A member that ends the stream itself has answered all questions that it
-    /// read.
+    /// Ends all questions without a reply. A member that ends the stream itself has answered all
+    /// questions that it read.
     fn end(&mut self, error: &CallError) {
         self.is_over = true;
         for (_, asked) in self.questions.drain() {
@@ -142,9 +168,14 @@ impl Pending {
 }
 
 /// Sends the queued questions and passes the replies to their callers, until the stream ends.
-async fn converse(mut client: PeerClient<Connection>, queued: mpsc::Receiver<Question>, pending: Arc<Mutex<Pending>>) {
+async fn converse(
+    mut client: PeerClient<Connection>,
+    queued: mpsc::Receiver<Question>,
+    pending: Arc<Mutex<Pending>>,
+) {
     let leaving = Arc::clone(&pending);
-    let questions = ReceiverStream::new(queued).inspect(move |question| leaving.lock().note_leaving(question.id));
+    let questions = ReceiverStream::new(queued)
+        .inspect(move |question| leaving.lock().note_leaving(question.id));
     let ended = async {
         let mut replies = client.ask(questions).await?.into_inner();
         // Otherwise the stream would keep its own connection open.

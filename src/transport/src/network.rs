@@ -20,7 +20,9 @@ impl Network {
     ///
     /// [`SetupError::Tls`], which names the file.
     pub fn with_tls(tls: &Tls) -> Result<Self, SetupError> {
-        Ok(Self { tls: Some(tls.connector()?) })
+        Ok(Self {
+            tls: Some(tls.connector()?),
+        })
     }
 }
 

@@ -8,11 +8,12 @@ use futures::future::{self, BoxFuture};
 use futures::stream::BoxStream;
 use prost::Message;
 use proto::quoratepb::{
-    AppendRequest, AppendResponse, ChangeMembersRequest, ChangeMembersResponse, FetchRequest, HashKeysRequest,
-    HashKeysResponse, LeaseLifeRequest, LeaseLifeResponse, ProbeResponse, ProposeRequest, ProposeResponse,
-    ReadIndexRequest, ReadIndexResponse, RenewLeasesRequest, RenewLeasesResponse, ReportRequest, ReportResponse,
-    SnapshotChunk, SnapshotProgressRequest, SnapshotProgressResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendRequest, AppendResponse, ChangeMembersRequest, ChangeMembersResponse, FetchRequest,
+    HashKeysRequest, HashKeysResponse, LeaseLifeRequest, LeaseLifeResponse, ProbeResponse,
+    ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse, RenewLeasesRequest,
+    RenewLeasesResponse, ReportRequest, ReportResponse, SnapshotChunk, SnapshotProgressRequest,
+    SnapshotProgressResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 
 use crate::{CallError, Header};
@@ -26,18 +27,22 @@ pub type Requests<T> = BoxStream<'static, T>;
 /// Frames that the called member sends. An error is the last item.
 pub type Responses<T> = BoxStream<'static, Result<T, CallError>>;
 
-/// One member as the others call it. A connection to a member implements this trait, and so does the served member.
-/// `peer.proto` describes each call.
+/// One member as the others call it. A connection to a member implements this trait, and so does
+/// the served member. `peer.proto` describes each call.
 ///
-/// A member answers a call that it does not implement with [`CallError::NotServing`]. While a member waits for its
-/// cluster, it answers little more than [`Peer::probe`].
+/// A member answers a call that it does not implement with [`CallError::NotServing`]. While a
+/// member waits for its cluster, it answers little more than [`Peer::probe`].
 ///
-/// `timeout` bounds a whole call with one answer. A served member may ignore it, because the caller stops waiting
-/// anyway.
+/// `timeout` bounds a whole call with one answer. A served member may ignore it, because the caller
+/// stops waiting anyway.
 pub trait Peer: Send + Sync + 'static {
-    /// Replicates log entries. Responses come in the order of the requests. A connection ends the call when requests
-    /// are unanswered and no response has arrived for `idle`.
-    fn append(&self, _requests: Requests<AppendRequest>, _idle: Duration) -> Answer<Responses<AppendResponse>> {
+    /// Replicates log entries. Responses come in the order of the requests. A connection ends the
+    /// call when requests are unanswered and no response has arrived for `idle`.
+    fn append(
+        &self,
+        _requests: Requests<AppendRequest>,
+        _idle: Duration,
+    ) -> Answer<Responses<AppendResponse>> {
         not_serving()
     }
 
@@ -46,7 +51,10 @@ pub trait Peer: Send + Sync + 'static {
         match call {
             // A member that keeps nothing of a broken transfer has no progress to report.
             PeerCall::SnapshotProgress(_) => {
-                future::ready(Ok(PeerReply::SnapshotProgress(SnapshotProgressResponse { position: None }))).boxed()
+                future::ready(Ok(PeerReply::SnapshotProgress(SnapshotProgressResponse {
+                    position: None,
+                })))
+                .boxed()
             }
             _ => not_serving(),
         }
@@ -58,11 +66,16 @@ pub trait Peer: Send + Sync + 'static {
     }
 
     /// Sends a snapshot. A connection ends the call when the receiver has read nothing for `idle`.
-    fn snapshot(&self, _chunks: Requests<SnapshotChunk>, _idle: Duration) -> Answer<SnapshotResponse> {
+    fn snapshot(
+        &self,
+        _chunks: Requests<SnapshotChunk>,
+        _idle: Duration,
+    ) -> Answer<SnapshotResponse> {
         not_serving()
     }
 
-    /// Asks the member for its whole state. A connection ends the call when nothing has arrived for `idle`.
+    /// Asks the member for its whole state. A connection ends the call when nothing has arrived for
+    /// `idle`.
     fn fetch(&self, _request: FetchRequest, _idle: Duration) -> Answer<Responses<SnapshotChunk>> {
         not_serving()
     }
@@ -174,7 +187,7 @@ fn not_serving<T: Send + 'static>() -> Answer<T> {
 
 /// Opens connections to members.
 pub trait Dialer: Send + Sync + 'static {
-    /// Returns a connection to the member that listens on one of `urls`. Its first call opens it, and a later call
-    /// opens it again after a loss. This function never waits.
+    /// Returns a connection to the member that listens on one of `urls`. Its first call opens it,
+    /// and a later call opens it again after a loss. This function never waits.
     fn dial(&self, urls: &[String]) -> Arc<dyn Peer>;
 }

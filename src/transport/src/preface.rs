@@ -1,7 +1,7 @@
 //! Deadline for the first bytes of a connection: HTTP/2's preface.
 //!
-//! hyper waits for the preface without a limit, so a client could hold a connection at the cost of one byte. After this
-//! check, hyper reads the same bytes again.
+//! hyper waits for the preface without a limit, so a client could hold a connection at the cost of
+//! one byte. After this check, hyper reads the same bytes again.
 
 use std::io;
 use std::time::Duration;
@@ -17,12 +17,17 @@ const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// # Errors
 ///
 /// The caller is slower than `deadline`, has closed the connection, or sends other bytes.
-pub(crate) async fn await_preface<S>(stream: S, deadline: Duration) -> io::Result<impl AsyncRead + AsyncWrite + Unpin>
+pub(crate) async fn await_preface<S>(
+    stream: S,
+    deadline: Duration,
+) -> io::Result<impl AsyncRead + AsyncWrite + Unpin>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let (mut reader, writer) = split(stream);
-    timeout(deadline, expect_preface(&mut reader)).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+    timeout(deadline, expect_preface(&mut reader))
+        .await
+        .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     Ok(join(PREFACE.chain(reader), writer))
 }
 
@@ -64,7 +69,11 @@ mod tests {
             let (opened, sent) = tokio::join!(await_preface(served, DEADLINE), sent);
             sent.expect("space in the pipe");
             let mut read = Vec::new();
-            opened.expect("a preface").read_to_end(&mut read).await.expect("the rest");
+            opened
+                .expect("a preface")
+                .read_to_end(&mut read)
+                .await
+                .expect("the rest");
             assert_eq!(read, text, "cut at {cut}");
         }
     }
@@ -80,7 +89,9 @@ mod tests {
             let (mut caller, served) = tokio::io::duplex(1024);
             caller.write_all(text).await.expect("space in the pipe");
             caller.shutdown().await.expect("an open pipe");
-            let Err(error) = await_preface(served, DEADLINE).await else { panic!("not a preface: {text:?}") };
+            let Err(error) = await_preface(served, DEADLINE).await else {
+                panic!("not a preface: {text:?}")
+            };
             assert_eq!(error.kind(), kind, "{text:?}");
         }
     }
@@ -88,9 +99,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn silence_ends_at_the_deadline() {
         let (mut caller, served) = tokio::io::duplex(1024);
-        caller.write_all(b"PRI * HT").await.expect("space in the pipe");
+        caller
+            .write_all(b"PRI * HT")
+            .await
+            .expect("space in the pipe");
         let begun = Instant::now();
-        let Err(error) = await_preface(served, DEADLINE).await else { panic!("nothing more comes") };
+        let Err(error) = await_preface(served, DEADLINE).await else {
+            panic!("nothing more comes")
+        };
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         assert_eq!(begun.elapsed(), DEADLINE);
     }

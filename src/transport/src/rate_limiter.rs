@@ -18,7 +18,10 @@ pub(crate) struct RateLimiter {
 
 impl RateLimiter {
     pub(crate) fn new(bytes_per_second: NonZeroU64) -> Self {
-        Self { bytes_per_second, paid_until: Instant::now() }
+        Self {
+            bytes_per_second,
+            paid_until: Instant::now(),
+        }
     }
 
     /// Waits until `bytes` more may pass.
@@ -46,7 +49,11 @@ mod tests {
         for _ in 0..11 {
             limiter.pass(500).await;
         }
-        assert_eq!(begun.elapsed(), Duration::from_secs(5), "the last piece is not waited for");
+        assert_eq!(
+            begun.elapsed(),
+            Duration::from_secs(5),
+            "the last piece is not waited for"
+        );
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,8 +1,9 @@
-//! Connection to a member for one kind of traffic. The first call opens it, and a later call opens it again after a
-//! loss.
+//! Connection to a member for one kind of traffic. The first call opens it, and a later call opens
+//! it again after a loss.
 //!
-//! A dead member costs its callers no time. After a failed attempt, calls fail at once until the next attempt is due,
-//! and all waiting callers share one attempt. The first call after [`PAUSE`] reaches a member that is back.
+//! A dead member costs its callers no time. After a failed attempt, calls fail at once until the
+//! next attempt is due, and all waiting callers share one attempt. The first call after [`PAUSE`]
+//! reaches a member that is back.
 
 use std::time::Duration;
 
@@ -15,13 +16,15 @@ use crate::CallError;
 use crate::connection::Connection;
 use crate::endpoint::{Endpoint, Traffic};
 
-/// Time without a new attempt after a failure. It does not grow: a refused attempt is cheap, and members are few.
+/// Time without a new attempt after a failure. It does not grow: a refused attempt is cheap, and
+/// members are few.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Reason for the end of a connection that had no error.
 const CLOSED: &str = "the connection was closed at once";
 
-/// Time for which a member is unreachable before the first warning, and time until the next warning.
+/// Time for which a member is unreachable before the first warning, and time until the next
+/// warning.
 const SILENT_MAX: Duration = Duration::from_secs(5);
 const REMIND_AFTER: Duration = Duration::from_secs(60);
 
@@ -50,7 +53,10 @@ struct Failed {
 
 impl Reconnector {
     pub(crate) fn new(endpoint: Endpoint) -> Self {
-        Self { endpoint, state: Mutex::default() }
+        Self {
+            endpoint,
+            state: Mutex::default(),
+        }
     }
 
     /// Returns an open connection, or an error after `wait`.
@@ -80,18 +86,23 @@ impl Reconnector {
         if let Some(attempt) = state.latest.take() {
             self.note_outage(&mut state.outage, &attempt);
             if let Some(failed) = lost_at_once(&attempt) {
-                return state.latest.insert(future::ready(Err(failed)).boxed().shared()).clone();
+                return state
+                    .latest
+                    .insert(future::ready(Err(failed)).boxed().shared())
+                    .clone();
             }
         }
         state.latest.insert(self.begin()).clone()
     }
 
-    /// Logs a warning if the member has been unreachable for a while. `attempt` has ended: it failed, or its connection
-    /// is lost.
+    /// Logs a warning if the member has been unreachable for a while. `attempt` has ended: it
+    /// failed, or its connection is lost.
     fn note_outage(&self, outage: &mut Option<(Instant, Instant)>, attempt: &Attempt) {
         let now = Instant::now();
         let reason = match attempt.peek() {
-            Some(Ok(connection)) if now < connection.opened_at() + SILENT_MAX => connection.end().unwrap_or(CLOSED),
+            Some(Ok(connection)) if now < connection.opened_at() + SILENT_MAX => {
+                connection.end().unwrap_or(CLOSED)
+            }
             Some(Err(failed)) => &failed.reason,
             Some(Ok(_)) | None => return *outage = None,
         };
@@ -99,7 +110,8 @@ impl Reconnector {
         // Only the connection for calls logs the warning, because every member uses it.
         if now >= *warn_at && self.endpoint.traffic == Traffic::Calls {
             *warn_at = now + REMIND_AFTER;
-            let (urls, seconds) = (self.endpoint.urls.join(","), since.elapsed().as_secs());
+            let urls = self.endpoint.urls.join(",");
+            let seconds = since.elapsed().as_secs();
             tracing::warn!(urls, reason, seconds, "a member cannot be reached");
         }
     }
@@ -109,7 +121,10 @@ impl Reconnector {
         let task = tokio::spawn(async move { endpoint.open().await });
         async move {
             let opened = task.await.unwrap_or_else(|error| Err(error.to_string()));
-            opened.map_err(|reason| Failed { reason, retry_at: Instant::now() + PAUSE })
+            opened.map_err(|reason| Failed {
+                reason,
+                retry_at: Instant::now() + PAUSE,
+            })
         }
         .boxed()
         .shared()
@@ -125,11 +140,14 @@ fn still_holds(attempt: &Attempt) -> bool {
     }
 }
 
-/// Returns the failure if a connection ended right after its opening. In this case a process listens there, but does
-/// not serve.
+/// Returns the failure if a connection ended right after its opening. In this case a process
+/// listens there, but does not serve.
 fn lost_at_once(attempt: &Attempt) -> Option<Failed> {
     let connection = attempt.peek()?.as_ref().ok()?;
     let retry_at = connection.opened_at() + PAUSE;
     let reason = || connection.end().unwrap_or(CLOSED).to_owned();
-    (Instant::now() < retry_at).then(|| Failed { reason: reason(), retry_at })
+    (Instant::now() < retry_at).then(|| Failed {
+        reason: reason(),
+        retry_at,
+    })
 }

@@ -1,7 +1,7 @@
 //! Calls to a member over the network: [`Peer`] on three connections.
 //!
-//! Replication, small calls and snapshots have a connection each. On a shared one, bulk would delay everything that is
-//! sent after it.
+//! Replication, small calls and snapshots have a connection each. On a shared one, bulk would delay
+//! everything that is sent after it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use prost::Message;
 use proto::quoratepb::peer_client::PeerClient;
 use proto::quoratepb::{
-    AppendRequest, AppendResponse, FetchRequest, ProbeRequest, ProbeResponse, SnapshotChunk, SnapshotResponse,
-    question, reply,
+    AppendRequest, AppendResponse, FetchRequest, ProbeRequest, ProbeResponse, SnapshotChunk,
+    SnapshotResponse, question, reply,
 };
 use tls::Connector;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -23,7 +23,9 @@ use crate::multiplexer::Multiplexer;
 use crate::reconnector::Reconnector;
 use crate::take_until_error::take_until_error;
 use crate::watchdog::Watchdog;
-use crate::{Answer, CallError, MESSAGE_BYTES_MAX, Peer, PeerCall, PeerReply, Requests, Responses, status};
+use crate::{
+    Answer, CallError, MESSAGE_BYTES_MAX, Peer, PeerCall, PeerReply, Requests, Responses, status,
+};
 
 /// Member at one of several URLs.
 pub(crate) struct RemotePeer {
@@ -42,8 +44,13 @@ const QUESTION_HEAD_BYTES_MAX: usize = 32;
 
 impl RemotePeer {
     pub(crate) fn new(urls: &[String], tls: Option<&Connector>) -> Self {
-        let reconnector =
-            |traffic| Arc::new(Reconnector::new(Endpoint { urls: urls.to_vec(), tls: tls.cloned(), traffic }));
+        let reconnector = |traffic| {
+            Arc::new(Reconnector::new(Endpoint {
+                urls: urls.to_vec(),
+                tls: tls.cloned(),
+                traffic,
+            }))
+        };
         Self {
             append: reconnector(Traffic::Bulk),
             calls: reconnector(Traffic::Calls),
@@ -66,7 +73,9 @@ impl RemotePeer {
         async move {
             // The encoder would reset the call without a reason.
             if request.encoded_len() > MESSAGE_BYTES_MAX {
-                return Err(CallError::Malformed("larger than a message may be".to_owned()));
+                return Err(CallError::Malformed(
+                    "larger than a message may be".to_owned(),
+                ));
             }
             let deadline = Instant::now() + timeout;
             let connection = reconnector.connection(timeout).await?;
@@ -81,14 +90,17 @@ impl RemotePeer {
         .boxed()
     }
 
-    /// Sends a question over the shared stream. A large one gets its own stream, so that it does not delay the others.
+    /// Sends a question over the shared stream. A large one gets its own stream, so that it does
+    /// not delay the others.
     fn ask(&self, call: question::Call, timeout: Duration) -> Answer<PeerReply> {
         let reconnector = self.calls.clone();
         async move {
             let bytes = call.encoded_len();
             // The encoder would end the stream.
             if bytes > MESSAGE_BYTES_MAX - QUESTION_HEAD_BYTES_MAX {
-                return Err(CallError::Malformed("larger than a message may be".to_owned()));
+                return Err(CallError::Malformed(
+                    "larger than a message may be".to_owned(),
+                ));
             }
             let deadline = Instant::now() + timeout;
             let connection = reconnector.connection(timeout).await?;
@@ -100,22 +112,30 @@ impl RemotePeer {
                     connection.multiplexer().ask(call, left).await
                 }
             };
-            let answer = timeout_at(deadline, asked).await.map_err(|_| CallError::Timeout)??;
+            let answer = timeout_at(deadline, asked)
+                .await
+                .map_err(|_| CallError::Timeout)??;
             match answer {
                 reply::Answer::Heartbeat(response) => Ok(PeerReply::Heartbeat(response)),
                 reply::Answer::ReadIndex(response) => Ok(PeerReply::ReadIndex(response)),
                 reply::Answer::Propose(response) => Ok(PeerReply::Propose(response)),
                 reply::Answer::RenewLeases(response) => Ok(PeerReply::RenewLeases(response)),
-                reply::Answer::Failure(_) => Err(CallError::Interrupted("a failure without a status".to_owned())),
+                reply::Answer::Failure(_) => Err(CallError::Interrupted(
+                    "a failure without a status".to_owned(),
+                )),
             }
         }
         .boxed()
     }
 }
 
-/// Returns the responses to `requests`. The first poll opens the stream, because the other side may wait for a request
-/// before it answers.
-fn replicate(connection: Connection, requests: Requests<AppendRequest>, idle: Duration) -> Responses<AppendResponse> {
+/// Returns the responses to `requests`. The first poll opens the stream, because the other side may
+/// wait for a request before it answers.
+fn replicate(
+    connection: Connection,
+    requests: Requests<AppendRequest>,
+    idle: Duration,
+) -> Responses<AppendResponse> {
     let watchdog = Watchdog::default();
     let requests = watchdog.expect_answers(requests);
     let mut client = connection.client();
@@ -133,33 +153,51 @@ fn replicate(connection: Connection, requests: Requests<AppendRequest>, idle: Du
     take_until_error(responses, overdue.boxed())
 }
 
-/// Returns the same frames, and ends with [`CallError::Timeout`] if one of them takes longer than `idle`.
+/// Returns the same frames, and ends with [`CallError::Timeout`] if one of them takes longer than
+/// `idle`.
 fn each_within<T: Send + 'static>(idle: Duration, frames: Responses<T>) -> Responses<T> {
     let next = move |mut frames: Responses<T>| async move {
-        let frame = timeout(idle, frames.next()).await.map_err(|_| CallError::Timeout)?;
+        let frame = timeout(idle, frames.next())
+            .await
+            .map_err(|_| CallError::Timeout)?;
         Ok(frame.transpose()?.map(|frame| (frame, frames)))
     };
     stream::try_unfold(frames, next).boxed()
 }
 
 impl Peer for RemotePeer {
-    fn append(&self, requests: Requests<AppendRequest>, idle: Duration) -> Answer<Responses<AppendResponse>> {
+    fn append(
+        &self,
+        requests: Requests<AppendRequest>,
+        idle: Duration,
+    ) -> Answer<Responses<AppendResponse>> {
         let reconnector = self.append.clone();
-        async move { Ok(replicate(reconnector.connection(idle).await?, requests, idle)) }.boxed()
+        async move {
+            Ok(replicate(
+                reconnector.connection(idle).await?,
+                requests,
+                idle,
+            ))
+        }
+        .boxed()
     }
 
     fn call(&self, call: PeerCall, timeout: Duration) -> Answer<PeerReply> {
         macro_rules! send {
             ($call:ident($request:ident) -> $Kind:ident) => {{
                 let send = |mut client: Client, request| async move { client.$call(request).await };
-                self.send($request, timeout, send).map_ok(PeerReply::$Kind).boxed()
+                self.send($request, timeout, send)
+                    .map_ok(PeerReply::$Kind)
+                    .boxed()
             }};
         }
         match call {
             PeerCall::Heartbeat(request) => self.ask(question::Call::Heartbeat(request), timeout),
             PeerCall::ReadIndex(request) => self.ask(question::Call::ReadIndex(request), timeout),
             PeerCall::Propose(request) => self.ask(question::Call::Propose(request), timeout),
-            PeerCall::RenewLeases(request) => self.ask(question::Call::RenewLeases(request), timeout),
+            PeerCall::RenewLeases(request) => {
+                self.ask(question::Call::RenewLeases(request), timeout)
+            }
             PeerCall::Vote(request) => send!(vote(request) -> Vote),
             PeerCall::PreVote(request) => send!(pre_vote(request) -> PreVote),
             PeerCall::TransferLeader(request) => send!(transfer_leader(request) -> TransferLeader),
@@ -167,15 +205,23 @@ impl Peer for RemotePeer {
             PeerCall::ChangeMembers(request) => send!(change_members(request) -> ChangeMembers),
             PeerCall::HashKeys(request) => send!(hash_keys(request) -> HashKeys),
             PeerCall::Report(request) => send!(report(request) -> Report),
-            PeerCall::SnapshotProgress(request) => send!(snapshot_progress(request) -> SnapshotProgress),
+            PeerCall::SnapshotProgress(request) => {
+                send!(snapshot_progress(request) -> SnapshotProgress)
+            }
         }
     }
 
     fn probe(&self, timeout: Duration) -> Answer<ProbeResponse> {
-        self.send(ProbeRequest {}, timeout, |mut client, request| async move { client.probe(request).await })
+        self.send(ProbeRequest {}, timeout, |mut client, request| async move {
+            client.probe(request).await
+        })
     }
 
-    fn snapshot(&self, chunks: Requests<SnapshotChunk>, idle: Duration) -> Answer<SnapshotResponse> {
+    fn snapshot(
+        &self,
+        chunks: Requests<SnapshotChunk>,
+        idle: Duration,
+    ) -> Answer<SnapshotResponse> {
         let reconnector = self.snapshots.clone();
         async move {
             let connection = reconnector.connection(idle).await?;
@@ -200,9 +246,14 @@ impl Peer for RemotePeer {
         let reconnector = self.snapshots.clone();
         async move {
             let connection = reconnector.connection(idle).await?;
-            let opened = timeout(idle, connection.client().fetch(request)).await.map_err(|_| CallError::Timeout)?;
+            let opened = timeout(idle, connection.client().fetch(request))
+                .await
+                .map_err(|_| CallError::Timeout)?;
             let chunks = opened.map_err(|status| status::read(&status))?.into_inner();
-            Ok(each_within(idle, chunks.map_err(|status| status::read(&status)).boxed()))
+            Ok(each_within(
+                idle,
+                chunks.map_err(|status| status::read(&status)).boxed(),
+            ))
         }
         .boxed()
     }

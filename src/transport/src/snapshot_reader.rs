@@ -1,6 +1,7 @@
 //! Converts the frames of a snapshot back to its bytes, and checks them.
 //!
-//! Damaged, lost, reordered and missing frames are errors. The bytes end without an error only if they are complete.
+//! Damaged, lost, reordered and missing frames are errors. The bytes end without an error only if
+//! they are complete.
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -10,14 +11,17 @@ use proto::quoratepb::{SnapshotChunk, SnapshotHead, SnapshotTail};
 use crate::snapshot_writer::Checksum;
 use crate::{CallError, Requests, Responses};
 
-/// Reads the head of a snapshot, and returns it with a stream of the state. The state is complete only after the stream
-/// has ended without an error.
+/// Reads the head of a snapshot, and returns it with a stream of the state. The state is complete
+/// only after the stream has ended without an error.
 ///
 /// # Errors
 ///
-/// [`CallError::Malformed`], which names the defect. This function fails if the first frame is no head. The stream
-/// fails for a wrong checksum or total, a misplaced or empty frame, or a missing tail.
-pub async fn read_snapshot(mut chunks: Requests<SnapshotChunk>) -> Result<(SnapshotHead, Responses<Bytes>), CallError> {
+/// [`CallError::Malformed`], which names the defect. This function fails if the first frame is no
+/// head. The stream fails for a wrong checksum or total, a misplaced or empty frame, or a missing
+/// tail.
+pub async fn read_snapshot(
+    mut chunks: Requests<SnapshotChunk>,
+) -> Result<(SnapshotHead, Responses<Bytes>), CallError> {
     let head = match chunks.next().await.map(|chunk| chunk.part) {
         Some(Some(Part::Head(head))) => head,
         Some(Some(Part::Data(_))) => return Err(malformed("data before its head")),
@@ -25,7 +29,10 @@ pub async fn read_snapshot(mut chunks: Requests<SnapshotChunk>) -> Result<(Snaps
         Some(None) => return Err(malformed("an empty frame")),
         None => return Err(malformed("no head")),
     };
-    let reader = Reader { chunks, checksum: Checksum::default() };
+    let reader = Reader {
+        chunks,
+        checksum: Checksum::default(),
+    };
     let pieces = stream::try_unfold(reader, |mut reader| async move {
         let piece = reader.read().await?;
         Ok(piece.map(|piece| (piece, reader)))
@@ -45,7 +52,10 @@ impl Reader {
             Some(Some(Part::Data(piece))) => {
                 self.checksum.add(&piece.data);
                 if self.checksum.crc32c != piece.crc32c {
-                    return Err(malformed(&format!("a bad checksum before byte {}", self.checksum.total_bytes)));
+                    return Err(malformed(&format!(
+                        "a bad checksum before byte {}",
+                        self.checksum.total_bytes
+                    )));
                 }
                 Ok(Some(piece.data))
             }
@@ -58,8 +68,11 @@ impl Reader {
 
     async fn finish(&mut self, tail: SnapshotTail) -> Result<(), CallError> {
         if tail.total_bytes != self.checksum.total_bytes {
-            let (announced, read) = (tail.total_bytes, self.checksum.total_bytes);
-            return Err(malformed(&format!("a total of {announced} bytes where {read} came")));
+            let announced = tail.total_bytes;
+            let read = self.checksum.total_bytes;
+            return Err(malformed(&format!(
+                "a total of {announced} bytes where {read} came"
+            )));
         }
         match self.chunks.next().await {
             None => Ok(()),

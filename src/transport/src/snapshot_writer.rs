@@ -1,4 +1,5 @@
-//! Converts the bytes of a snapshot to frames: a head, data with a running checksum, and a tail with the total.
+//! Converts the bytes of a snapshot to frames: a head, data with a running checksum, and a tail
+//! with the total.
 
 use std::io;
 use std::num::NonZeroU64;
@@ -11,15 +12,15 @@ use proto::quoratepb::{SnapshotChunk, SnapshotData, SnapshotHead, SnapshotTail};
 use crate::Requests;
 use crate::rate_limiter::RateLimiter;
 
-/// Largest data of one frame in bytes. A small size keeps the buffers of a reader small, and a large size keeps the
-/// cost per frame low.
+/// Largest data of one frame in bytes. A small size keeps the buffers of a reader small, and a
+/// large size keeps the cost per frame low.
 pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
 
-/// Returns the frames of a snapshot. `pieces` are the bytes of the state, in parts of any size. `bytes_per_second`
-/// limits their rate.
+/// Returns the frames of a snapshot. `pieces` are the bytes of the state, in parts of any size.
+/// `bytes_per_second` limits their rate.
 ///
-/// The frames end at the first error of `pieces`, without a tail. So the receiver keeps its old state. The source of
-/// `pieces` has to report the error itself.
+/// The frames end at the first error of `pieces`, without a tail. So the receiver keeps its old
+/// state. The source of `pieces` has to report the error itself.
 #[must_use]
 pub fn snapshot_frames(
     head: SnapshotHead,
@@ -33,7 +34,9 @@ pub fn snapshot_frames(
         limiter: bytes_per_second.map(RateLimiter::new),
     };
     let body = stream::unfold(Some(writer), |writer| async move { writer?.next().await });
-    stream::once(async move { chunk(Part::Head(head)) }).chain(body).boxed()
+    stream::once(async move { chunk(Part::Head(head)) })
+        .chain(body)
+        .boxed()
 }
 
 /// Checksum and count of all bytes so far.
@@ -65,7 +68,12 @@ impl Writer {
             match self.pieces.next().await {
                 Some(piece) => self.rest = piece.ok()?,
                 None => {
-                    return Some((chunk(Part::Tail(SnapshotTail { total_bytes: self.checksum.total_bytes })), None));
+                    return Some((
+                        chunk(Part::Tail(SnapshotTail {
+                            total_bytes: self.checksum.total_bytes,
+                        })),
+                        None,
+                    ));
                 }
             }
         }
@@ -74,7 +82,13 @@ impl Writer {
             limiter.pass(data.len()).await;
         }
         self.checksum.add(&data);
-        Some((chunk(Part::Data(SnapshotData { data, crc32c: self.checksum.crc32c })), Some(self)))
+        Some((
+            chunk(Part::Data(SnapshotData {
+                data,
+                crc32c: self.checksum.crc32c,
+            })),
+            Some(self),
+        ))
     }
 }
 

@@ -23,9 +23,11 @@ use crate::CallError;
 pub(crate) fn write(error: CallError) -> Status {
     let text = error.to_string();
     match error {
-        CallError::Refused(refusal) => {
-            Status::with_details(Code::FailedPrecondition, text, Bytes::from(refusal.encode_to_vec()))
-        }
+        CallError::Refused(refusal) => Status::with_details(
+            Code::FailedPrecondition,
+            text,
+            Bytes::from(refusal.encode_to_vec()),
+        ),
         CallError::NotServing | CallError::Unreachable(_) => Status::unavailable(text),
         CallError::Timeout => Status::deadline_exceeded(text),
         CallError::Malformed(reason) => Status::invalid_argument(reason),
@@ -36,7 +38,10 @@ pub(crate) fn write(error: CallError) -> Status {
 /// Returns the error for a status.
 pub(crate) fn read(status: &Status) -> CallError {
     if let Some(source) = status.source() {
-        return source.downcast_ref::<CallError>().cloned().unwrap_or_else(|| interrupted(status));
+        return source
+            .downcast_ref::<CallError>()
+            .cloned()
+            .unwrap_or_else(|| interrupted(status));
     }
     match status.code() {
         Code::FailedPrecondition => refused(status),
@@ -59,8 +64,8 @@ pub(crate) fn read(status: &Status) -> CallError {
     }
 }
 
-/// Reads a refusal from the details. If they are unreadable, the status comes from another program, and the effect of
-/// the call is unknown.
+/// Reads a refusal from the details. If they are unreadable, the status comes from another program,
+/// and the effect of the call is unknown.
 fn refused(status: &Status) -> CallError {
     match Refusal::decode(status.details()) {
         Ok(refusal) if !status.details().is_empty() => CallError::Refused(refusal),
@@ -82,7 +87,10 @@ mod tests {
     use super::*;
 
     fn refusal() -> Refusal {
-        Refusal { reason: Reason::OtherMember.into(), receiver: None }
+        Refusal {
+            reason: Reason::OtherMember.into(),
+            receiver: None,
+        }
     }
 
     #[test]
@@ -96,23 +104,44 @@ mod tests {
         ] {
             assert_eq!(read(&write(error.clone())), error);
         }
-        assert_eq!(read(&write(CallError::Unreachable("the leader".to_owned()))), CallError::NotServing);
+        assert_eq!(
+            read(&write(CallError::Unreachable("the leader".to_owned()))),
+            CallError::NotServing
+        );
     }
 
     #[test]
     fn codes_that_grpc_makes_itself_are_understood() {
         for code in [Code::Unimplemented, Code::OutOfRange] {
-            assert_eq!(read(&Status::new(code, "why")), CallError::Malformed("why".to_owned()));
+            assert_eq!(
+                read(&Status::new(code, "why")),
+                CallError::Malformed("why".to_owned())
+            );
         }
-        for code in [Code::Internal, Code::Cancelled, Code::Aborted, Code::ResourceExhausted, Code::DataLoss] {
-            assert!(matches!(read(&Status::new(code, "why")), CallError::Interrupted(text) if text.ends_with("why")));
+        for code in [
+            Code::Internal,
+            Code::Cancelled,
+            Code::Aborted,
+            Code::ResourceExhausted,
+            Code::DataLoss,
+        ] {
+            assert!(
+                matches!(read(&Status::new(code, "why")), CallError::Interrupted(text) if text.ends_with("why"))
+            );
         }
     }
 
     #[test]
     fn a_failed_precondition_without_a_refusal_is_an_interruption() {
-        assert!(matches!(read(&Status::failed_precondition("why")), CallError::Interrupted(_)));
-        let garbage = Status::with_details(Code::FailedPrecondition, "why", Bytes::from_static(b"\xff\xff"));
+        assert!(matches!(
+            read(&Status::failed_precondition("why")),
+            CallError::Interrupted(_)
+        ));
+        let garbage = Status::with_details(
+            Code::FailedPrecondition,
+            "why",
+            Bytes::from_static(b"\xff\xff"),
+        );
         assert!(matches!(read(&garbage), CallError::Interrupted(_)));
     }
 

@@ -1,5 +1,5 @@
-//! Removes unreadable status details from a response before tonic reads them. tonic 0.14 panics on them, and any kind
-//! of server may listen at a peer URL.
+//! Removes unreadable status details from a response before tonic reads them. tonic 0.14 panics on
+//! them, and any kind of server may listen at a peer URL.
 
 use base64::Engine as _;
 use base64::alphabet::STANDARD;
@@ -19,7 +19,10 @@ const READABLE: GeneralPurpose = GeneralPurpose::new(
 
 /// Removes unreadable details from headers.
 pub(crate) fn drop_unreadable(headers: &mut HeaderMap) {
-    if headers.get(DETAILS).is_some_and(|details| READABLE.decode(details).is_err()) {
+    if headers
+        .get(DETAILS)
+        .is_some_and(|details| READABLE.decode(details).is_err())
+    {
         headers.remove(DETAILS);
     }
 }
@@ -40,7 +43,13 @@ mod tests {
 
     #[test]
     fn only_unreadable_details_are_removed() {
-        for (details, stays) in [("CAUSAA", true), ("CAUSAA==", true), ("", true), ("!!!", false), ("A", false)] {
+        for (details, stays) in [
+            ("CAUSAA", true),
+            ("CAUSAA==", true),
+            ("", true),
+            ("!!!", false),
+            ("A", false),
+        ] {
             let mut headers = HeaderMap::new();
             headers.insert(DETAILS, HeaderValue::from_static(details));
             drop_unreadable(&mut headers);

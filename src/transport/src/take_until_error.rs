@@ -4,8 +4,8 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 
-/// Returns the items up to the first error, or to the end of the stream. If `end` completes earlier, its error is the
-/// last item. Available items come before it.
+/// Returns the items up to the first error, or to the end of the stream. If `end` completes
+/// earlier, its error is the last item. Available items come before it.
 pub(crate) fn take_until_error<T, E>(
     items: BoxStream<'static, Result<T, E>>,
     end: BoxFuture<'static, E>,
@@ -39,14 +39,25 @@ mod tests {
 
     #[tokio::test]
     async fn available_items_come_before_the_end() {
-        let items = stream::iter([Ok(1), Ok(2)]).chain(stream::pending()).boxed();
-        assert_eq!(all(items, future::ready("end").boxed()).await, [Ok(1), Ok(2), Err("end")]);
+        let items = stream::iter([Ok(1), Ok(2)])
+            .chain(stream::pending())
+            .boxed();
+        assert_eq!(
+            all(items, future::ready("end").boxed()).await,
+            [Ok(1), Ok(2), Err("end")]
+        );
     }
 
     #[tokio::test]
     async fn an_error_and_the_streams_own_end_are_final() {
         let items = stream::iter([Ok(1), Err("broken"), Ok(2)]).boxed();
-        assert_eq!(all(items, future::pending().boxed()).await, [Ok(1), Err("broken")]);
-        assert_eq!(all(stream::iter([Ok(1)]).boxed(), future::ready("end").boxed()).await, [Ok(1)]);
+        assert_eq!(
+            all(items, future::pending().boxed()).await,
+            [Ok(1), Err("broken")]
+        );
+        assert_eq!(
+            all(stream::iter([Ok(1)]).boxed(), future::ready("end").boxed()).await,
+            [Ok(1)]
+        );
     }
 }

@@ -1,7 +1,8 @@
-//! Idle timeout of a stream: detects that the other side does not respond any more. A deadline for the whole call would
-//! not work, because a healthy stream has no end.
+//! Idle timeout of a stream: detects that the other side does not respond any more. A deadline for
+//! the whole call would not work, because a healthy stream has no end.
 //!
-//! Time counts only while a response is outstanding. The lock is held only to read and write a few words.
+//! Time counts only while a response is outstanding. The lock is held only to read and write a few
+//! words.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// Number of outstanding responses of the other side, and the time since when it is silent. Clones share both.
+/// Number of outstanding responses of the other side, and the time since when it is silent. Clones
+/// share both.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watchdog {
     state: Arc<Mutex<State>>,
@@ -19,7 +21,8 @@ pub(crate) struct Watchdog {
 #[derive(Debug, Default)]
 struct State {
     outstanding: u64,
-    /// Time of the latest response, or of the request that ended a pause. `None` if no response is outstanding.
+    /// Time of the latest response, or of the request that ended a pause. `None` if no response is
+    /// outstanding.
     since: Option<Instant>,
 }
 
@@ -87,7 +90,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn without_outstanding_responses_nothing_is_overdue() {
         let watchdog = Watchdog::default();
-        assert!(timeout(IDLE * 100, watchdog.clone().overdue(IDLE)).await.is_err());
+        assert!(
+            timeout(IDLE * 100, watchdog.clone().overdue(IDLE))
+                .await
+                .is_err()
+        );
         watchdog.note_request();
         watchdog.note_answer();
         assert!(timeout(IDLE * 100, watchdog.overdue(IDLE)).await.is_err());
@@ -124,8 +131,14 @@ mod tests {
         let mut pieces = watchdog.expect_reads(stream::iter([1]).chain(stream::pending()).boxed());
         let mut overdue = Box::pin(watchdog.clone().overdue(IDLE));
         assert_eq!(pieces.next().now_or_never(), Some(Some(1)));
-        assert!(timeout(IDLE * 2, overdue.as_mut()).await.is_ok(), "one piece was taken, and no other asked for");
+        assert!(
+            timeout(IDLE * 2, overdue.as_mut()).await.is_ok(),
+            "one piece was taken, and no other asked for"
+        );
         assert!(pieces.next().now_or_never().is_none());
-        assert!(timeout(IDLE * 100, watchdog.overdue(IDLE)).await.is_err(), "the source has nothing");
+        assert!(
+            timeout(IDLE * 100, watchdog.overdue(IDLE)).await.is_err(),
+            "the source has nothing"
+        );
     }
 }

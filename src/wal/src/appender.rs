@@ -1,7 +1,8 @@
 //! Appends records to the log: stages them in a buffer, writes them with one call, and syncs them.
 //!
-//! It owns the offsets and the chain. Each frame records how far the segment was on disk before it (`durable`). The buffer is reused, so staging
-//! allocates only for a group that is larger than all before.
+//! It owns the offsets and the chain. Each frame records how far the segment was on disk before it
+//! (`durable`). The buffer is reused, so staging allocates only for a group that is larger than all
+//! before.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -30,14 +31,30 @@ pub(crate) struct Appender {
 }
 
 impl Appender {
-    /// Creates an appender that continues `segment` at `end`. The records before are on disk and end with `chain`.
-    pub(crate) fn new(segment: Arc<Segment>, end: Offset, chain: u32, observer: Arc<dyn Observer>) -> Self {
-        Self { segment, chain, buffer: Vec::new(), written: end, durable: end, observer }
+    /// Creates an appender that continues `segment` at `end`. The records before are on disk and
+    /// end with `chain`.
+    pub(crate) fn new(
+        segment: Arc<Segment>,
+        end: Offset,
+        chain: u32,
+        observer: Arc<dyn Observer>,
+    ) -> Self {
+        Self {
+            segment,
+            chain,
+            buffer: Vec::new(),
+            written: end,
+            durable: end,
+            observer,
+        }
     }
 
     /// Continues in a new segment. All earlier records are synced.
     pub(crate) fn move_to(&mut self, segment: Arc<Segment>, end: Offset, chain: u32) {
-        assert!(self.is_durable(), "a segment is synced before the next one is begun");
+        assert!(
+            self.is_durable(),
+            "a segment is synced before the next one is begun"
+        );
         self.segment = segment;
         self.chain = chain;
         self.written = end;
@@ -65,9 +82,15 @@ impl Appender {
     /// Stages a record that fits into the segment.
     pub(crate) fn stage(&mut self, record: &Record<'_>) -> FrameSpan {
         let offset = self.end();
-        let place = Place { sequence: self.segment.name.sequence, offset };
+        let place = Place {
+            sequence: self.segment.name.sequence,
+            offset,
+        };
         self.chain = encode(record, place, self.durable, self.chain, &mut self.buffer);
-        FrameSpan { offset, length: self.end() - offset }
+        FrameSpan {
+            offset,
+            length: self.end() - offset,
+        }
     }
 
     /// Writes the staged records to the file.
@@ -76,7 +99,8 @@ impl Appender {
             return Ok(());
         }
         let begun = Instant::now();
-        write_whole(&*self.segment.file, self.written.into(), &self.buffer).context("write", &self.segment.path)?;
+        write_whole(&*self.segment.file, self.written.into(), &self.buffer)
+            .context("write", &self.segment.path)?;
         self.observer.written(self.buffer.len(), begun.elapsed());
         self.written = self.end();
         self.buffer.clear();
@@ -90,19 +114,30 @@ impl Appender {
             return Ok(());
         }
         let begun = Instant::now();
-        self.segment.file.fdatasync().context("fdatasync", &self.segment.path)?;
+        self.segment
+            .file
+            .fdatasync()
+            .context("fdatasync", &self.segment.path)?;
         self.observer.synced(begun.elapsed());
         self.durable = self.written;
         Ok(())
     }
 
     fn end(&self) -> Offset {
-        self.written + Offset::try_from(self.buffer.len()).expect("the buffer fits into the segment")
+        self.written
+            + Offset::try_from(self.buffer.len()).expect("the buffer fits into the segment")
     }
 }
 
 /// Refuses a record that is too large for every segment.
 pub(crate) fn check_size(record: &Record<'_>) -> Result<(), Error> {
     let bytes = record.body_len();
-    if bytes > MAX_BODY { Err(Error::TooLarge { bytes, limit: MAX_BODY }) } else { Ok(()) }
+    if bytes > MAX_BODY {
+        Err(Error::TooLarge {
+            bytes,
+            limit: MAX_BODY,
+        })
+    } else {
+        Ok(())
+    }
 }

@@ -1,8 +1,9 @@
 //! Errors of the log, in one type.
 //!
-//! There are three groups: the log cannot use the directory (`Locked`, `NotFound`, `Exists`, `Foreign`, `UnknownFormat`), its content is damaged
-//! (`Corrupt`), or the disk or the caller failed later (the rest). A retry never helps: after a failed write or fsync, the content of the disk is
-//! unknown. So the owner ends the process, and the next recovery reads the disk.
+//! There are three groups: the log cannot use the directory (`Locked`, `NotFound`, `Exists`,
+//! `Foreign`, `UnknownFormat`), its content is damaged (`Corrupt`), or the disk or the caller
+//! failed later (the rest). A retry never helps: after a failed write or fsync, the content of the
+//! disk is unknown. So the owner ends the process, and the next recovery reads the disk.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,7 +29,8 @@ pub enum Error {
         /// The log's directory.
         dir: PathBuf,
     },
-    /// A file in the directory is not from a log. The directory belongs to other software, or the path is wrong.
+    /// A file in the directory is not from a log. The directory belongs to other software, or the
+    /// path is wrong.
     #[error("{}: not a file of a write-ahead log", file.display())]
     Foreign {
         /// The file in question.
@@ -44,7 +46,8 @@ pub enum Error {
         /// The format number this build reads and writes.
         known: u32,
     },
-    /// The log has bytes that no interrupted write can leave. Do not use the log: restore the member from its peers or a backup.
+    /// The log has bytes that no interrupted write can leave. Do not use the log: restore the
+    /// member from its peers or a backup.
     #[error("{}: corrupt at offset {offset}: {what}", file.display())]
     Corrupt {
         /// The damaged segment.
@@ -54,7 +57,8 @@ pub enum Error {
         /// The defect.
         what: String,
     },
-    /// A system call failed. From now on, the state of the disk is unknown until the log is opened again.
+    /// A system call failed. From now on, the state of the disk is unknown until the log is opened
+    /// again.
     #[error("{}: {operation} failed: {source}", file.display())]
     Io {
         /// The failed operation.
@@ -69,12 +73,14 @@ pub enum Error {
     OutOfOrder {
         /// The index of the entry.
         index: u64,
-        /// The lowest index that the log accepts. Such an entry replaces the present one and all after it.
+        /// The lowest index that the log accepts. Such an entry replaces the present one and all
+        /// after it.
         first: u64,
         /// The highest index that the log accepts. Such an entry extends the log.
         next: u64,
     },
-    /// A record exceeds the limit of [`MAX_BODY`](crate::MAX_BODY). The port for clients must refuse such payloads earlier.
+    /// A record exceeds the limit of [`MAX_BODY`](crate::MAX_BODY). The port for clients must
+    /// refuse such payloads earlier.
     #[error("a record of {bytes} bytes exceeds the limit of {limit}")]
     TooLarge {
         /// The size of the record's body.
@@ -83,7 +89,9 @@ pub enum Error {
         limit: usize,
     },
     /// The log does not have an entry: it was purged, or is not written yet.
-    #[error("entry {index} is not in the log, which holds {first} up to, but not including, {next}")]
+    #[error(
+        "entry {index} is not in the log, which holds {first} up to, but not including, {next}"
+    )]
     Missing {
         /// The requested index.
         index: u64,
@@ -111,6 +119,10 @@ pub(crate) trait IoContext<T> {
 
 impl<T> IoContext<T> for io::Result<T> {
     fn context(self, operation: &'static str, file: &Path) -> Result<T, Error> {
-        self.map_err(|source| Error::Io { operation, file: file.to_path_buf(), source })
+        self.map_err(|source| Error::Io {
+            operation,
+            file: file.to_path_buf(),
+            source,
+        })
     }
 }

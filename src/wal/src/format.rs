@@ -1,7 +1,8 @@
 //! Format of the log on disk. All integers are little-endian.
 //!
-//! A **segment** is a file of a fixed, preallocated size with the name `%016x-%016x.wal`: its sequence number, and the index of the next entry at its
-//! creation. It begins with a header of 40 bytes:
+//! A **segment** is a file of a fixed, preallocated size with the name `%016x-%016x.wal`: its
+//! sequence number, and the index of the next entry at its creation. It begins with a header of 40
+//! bytes:
 //!
 //! | bytes | content |
 //! |---|---|
@@ -26,11 +27,14 @@
 //! | 20.. | body |
 //! | to a multiple of 8 | 1 to 8 bytes `0xA5`, so that an entire frame never ends in a zero |
 //!
-//! Eight zeros instead of bytes 0..8 mark the end of the records. All bytes after them are zero. Recovery (`tail`) needs each part of a frame:
+//! Eight zeros instead of bytes 0..8 mark the end of the records. All bytes after them are zero.
+//! Recovery (`tail`) needs each part of a frame:
 //!
-//! - The guard covers the head alone. A head lies within one sector, so the disk writes it whole or not at all.
-//! - The checksum does not depend on earlier records, so recovery recognises valid records after a gap. It includes the place of the frame, so a copy
-//!   of a frame in a payload or at a wrong offset is not valid.
+//! - The guard covers the head alone. A head lies within one sector, so the disk writes it whole or
+//!   not at all.
+//! - The checksum does not depend on earlier records, so recovery recognises valid records after a
+//!   gap. It includes the place of the frame, so a copy of a frame in a payload or at a wrong
+//!   offset is not valid.
 //! - The chain connects the records to one history.
 //! - `durable` shows whether an interrupted write can have left a gap.
 //!
@@ -43,8 +47,9 @@
 //! | 5 | snapshot | term (8), index (8), bytes of the owner |
 //! | 6 | purge | term (8), index (8): entries up to here are removed |
 //!
-//! Every segment begins with opening records: crc, metadata, the last snapshot and the last purge if there are any, and the state. So a reader never
-//! needs a deleted segment. The opening records are on disk before the segment gets its name.
+//! Every segment begins with opening records: crc, metadata, the last snapshot and the last purge
+//! if there are any, and the state. So a reader never needs a deleted segment. The opening records
+//! are on disk before the segment gets its name.
 
 use crate::record::{LogId, State};
 
@@ -107,7 +112,8 @@ impl SegmentHeader {
         if bytes[..8] != MAGIC {
             return Err(BadHeader::Magic);
         }
-        // This check comes before the checksum: another format may store its checksum elsewhere, and the error must still name that format.
+        // This check comes before the checksum: another format may store its checksum elsewhere,
+        // and the error must still name that format.
         let format = u32_at(bytes, 8);
         if format != FORMAT {
             return Err(BadHeader::Format(format));
@@ -115,7 +121,11 @@ impl SegmentHeader {
         if u32_at(bytes, 12) != Self::checksum(bytes) {
             return Err(BadHeader::Checksum);
         }
-        Ok(Self { sequence: u64_at(bytes, 16), first: u64_at(bytes, 24), size: u64_at(bytes, 32) })
+        Ok(Self {
+            sequence: u64_at(bytes, 16),
+            first: u64_at(bytes, 24),
+            size: u64_at(bytes, 32),
+        })
     }
 
     fn checksum(bytes: &[u8; SEGMENT_HEADER]) -> u32 {
@@ -123,7 +133,8 @@ impl SegmentHeader {
     }
 }
 
-/// Record that borrows its bytes: from the caller when it is written, from the read buffer when it is read.
+/// Record that borrows its bytes: from the caller when it is written, from the read buffer when it
+/// is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Record<'a> {
     Metadata(&'a [u8]),
@@ -161,7 +172,14 @@ impl<'a> Record<'a> {
     fn write_body(&self, out: &mut Vec<u8>) {
         match self {
             Record::Metadata(bytes) => out.extend_from_slice(bytes),
-            Record::Entry { log_id, payload: bytes } | Record::Snapshot { log_id, data: bytes } => {
+            Record::Entry {
+                log_id,
+                payload: bytes,
+            }
+            | Record::Snapshot {
+                log_id,
+                data: bytes,
+            } => {
                 write_log_id(*log_id, out);
                 out.extend_from_slice(bytes);
             }
@@ -179,7 +197,9 @@ impl<'a> Record<'a> {
             3 => read_state(body).map(Record::State),
             4 if body.len() == 4 => Ok(Record::Crc(u32_at(body, 0))),
             5 => split_log_id(body).map(|(log_id, data)| Record::Snapshot { log_id, data }),
-            6 if body.len() == ENTRY_HEADER => split_log_id(body).map(|(log_id, _)| Record::Purge(log_id)),
+            6 if body.len() == ENTRY_HEADER => {
+                split_log_id(body).map(|(log_id, _)| Record::Purge(log_id))
+            }
             4 | 6 => Err("a record of the wrong length"),
             _ => Err("a record of an unknown type"),
         }
@@ -215,7 +235,10 @@ impl Head {
         if guard(head) != [head[6], head[7]] || head[5] != 0 || length == 0 || length > MAX_BODY {
             return Head::Invalid;
         }
-        Head::Valid { kind: head[4], length }
+        Head::Valid {
+            kind: head[4],
+            length,
+        }
     }
 }
 
@@ -230,20 +253,31 @@ pub(crate) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// Checks the frame at the beginning of `bytes`, which is at `place` in the log; `None` if it is not whole.
+    /// Checks the frame at the beginning of `bytes`, which is at `place` in the log; `None` if it
+    /// is not whole.
     pub(crate) fn parse(bytes: &'a [u8], place: Place) -> Option<Self> {
         if bytes.len() < ALIGN {
             return None;
         }
-        let Head::Valid { kind, length } = Head::parse(bytes) else { return None };
+        let Head::Valid { kind, length } = Head::parse(bytes) else {
+            return None;
+        };
         let frame = bytes.get(..frame_len(length))?;
         let body_end = FRAME_HEADER + length;
         let checksum = u32_at(frame, 8);
-        if frame_checksum(&frame[..body_end], place) != checksum || frame[body_end..].iter().any(|&byte| byte != PAD) {
+        if frame_checksum(&frame[..body_end], place) != checksum
+            || frame[body_end..].iter().any(|&byte| byte != PAD)
+        {
             return None;
         }
         let body = &frame[FRAME_HEADER..body_end];
-        Some(Self { kind, checksum, chain: u32_at(frame, 12), durable: u32_at(frame, 16), body })
+        Some(Self {
+            kind,
+            checksum,
+            chain: u32_at(frame, 12),
+            durable: u32_at(frame, 16),
+            body,
+        })
     }
 }
 
@@ -252,11 +286,22 @@ pub(crate) fn frame_len(length: usize) -> usize {
     (FRAME_HEADER + length + 1).next_multiple_of(ALIGN)
 }
 
-/// Appends the frame of `record` at `place` to `out`, and returns the chain after it. The caller has checked the body against [`MAX_BODY`].
-pub(crate) fn encode(record: &Record<'_>, place: Place, durable: Offset, chain: u32, out: &mut Vec<u8>) -> u32 {
+/// Appends the frame of `record` at `place` to `out`, and returns the chain after it. The caller
+/// has checked the body against [`MAX_BODY`].
+pub(crate) fn encode(
+    record: &Record<'_>,
+    place: Place,
+    durable: Offset,
+    chain: u32,
+    out: &mut Vec<u8>,
+) -> u32 {
     let start = out.len();
     let length = record.body_len();
-    out.extend_from_slice(&u32::try_from(length).expect("bounded by MAX_BODY").to_le_bytes());
+    out.extend_from_slice(
+        &u32::try_from(length)
+            .expect("bounded by MAX_BODY")
+            .to_le_bytes(),
+    );
     out.extend_from_slice(&[record.kind(), 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
     out.extend_from_slice(&durable.to_le_bytes());
     record.write_body(out);
@@ -299,7 +344,13 @@ fn split_log_id(body: &[u8]) -> Result<(LogId, &[u8]), &'static str> {
     if body.len() < ENTRY_HEADER {
         return Err("a record of the wrong length");
     }
-    Ok((LogId { term: u64_at(body, 0), index: u64_at(body, 8) }, &body[ENTRY_HEADER..]))
+    Ok((
+        LogId {
+            term: u64_at(body, 0),
+            index: u64_at(body, 8),
+        },
+        &body[ENTRY_HEADER..],
+    ))
 }
 
 fn write_state(state: &State, out: &mut Vec<u8>) {
@@ -326,7 +377,10 @@ fn read_state(body: &[u8]) -> Result<State, &'static str> {
         term: u64_at(body, 0),
         voted_for: (flags & HAS_VOTED != 0).then(|| u64_at(body, 9)),
         is_vote_committed: flags & VOTE_COMMITTED != 0,
-        commit: (flags & HAS_COMMIT != 0).then(|| LogId { term: u64_at(body, 17), index: u64_at(body, 25) }),
+        commit: (flags & HAS_COMMIT != 0).then(|| LogId {
+            term: u64_at(body, 17),
+            index: u64_at(body, 25),
+        }),
     })
 }
 
@@ -335,26 +389,50 @@ fn u32_at(bytes: &[u8], at: usize) -> u32 {
 }
 
 fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    u64::from_le_bytes(bytes[at..at + 8].try_into().expect("a range of eight bytes"))
+    u64::from_le_bytes(
+        bytes[at..at + 8]
+            .try_into()
+            .expect("a range of eight bytes"),
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const PLACE: Place = Place { sequence: 3, offset: 640 };
+    const PLACE: Place = Place {
+        sequence: 3,
+        offset: 640,
+    };
 
     fn samples() -> Vec<Record<'static>> {
-        let log_id = LogId { term: 7, index: u64::MAX };
-        let voted = State { term: 9, voted_for: Some(0), is_vote_committed: true, commit: Some(log_id) };
+        let log_id = LogId {
+            term: 7,
+            index: u64::MAX,
+        };
+        let voted = State {
+            term: 9,
+            voted_for: Some(0),
+            is_vote_committed: true,
+            commit: Some(log_id),
+        };
         vec![
             Record::Metadata(b"member"),
-            Record::Entry { log_id, payload: b"" },
-            Record::Entry { log_id, payload: &[0; 700] },
+            Record::Entry {
+                log_id,
+                payload: b"",
+            },
+            Record::Entry {
+                log_id,
+                payload: &[0; 700],
+            },
             Record::State(State::default()),
             Record::State(voted),
             Record::Crc(0xdead_beef),
-            Record::Snapshot { log_id, data: b"members" },
+            Record::Snapshot {
+                log_id,
+                data: b"members",
+            },
             Record::Purge(log_id),
         ]
     }
@@ -385,7 +463,10 @@ mod tests {
                 };
                 assert!(seen, "bit {bit} of {record:?}");
                 let is_head = bit < 64;
-                assert!(!is_head || Head::parse(&bytes) == Head::Invalid, "the guard missed bit {bit} of {record:?}");
+                assert!(
+                    !is_head || Head::parse(&bytes) == Head::Invalid,
+                    "the guard missed bit {bit} of {record:?}"
+                );
                 bytes[bit / 8] ^= 1 << (bit % 8);
             }
         }
@@ -395,8 +476,26 @@ mod tests {
     fn a_frame_is_valid_in_its_place_only() {
         let mut bytes = Vec::new();
         encode(&Record::Metadata(b"m"), PLACE, 0, 0, &mut bytes);
-        assert!(Frame::parse(&bytes, Place { sequence: 4, ..PLACE }).is_none());
-        assert!(Frame::parse(&bytes, Place { offset: 648, ..PLACE }).is_none());
+        assert!(
+            Frame::parse(
+                &bytes,
+                Place {
+                    sequence: 4,
+                    ..PLACE
+                }
+            )
+            .is_none()
+        );
+        assert!(
+            Frame::parse(
+                &bytes,
+                Place {
+                    offset: 648,
+                    ..PLACE
+                }
+            )
+            .is_none()
+        );
         assert!(Frame::parse(&bytes[..bytes.len() - 1], PLACE).is_none());
     }
 
@@ -412,7 +511,11 @@ mod tests {
 
     #[test]
     fn headers_come_back_and_every_flip_is_seen() {
-        let header = SegmentHeader { sequence: 1, first: 2, size: 4096 };
+        let header = SegmentHeader {
+            sequence: 1,
+            first: 2,
+            size: 4096,
+        };
         let mut bytes = header.encode();
         assert_eq!(SegmentHeader::decode(&bytes), Ok(header));
         for bit in 0..bytes.len() * 8 {

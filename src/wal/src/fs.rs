@@ -1,8 +1,10 @@
 //! Port to the file system. Tests and simulations can put a failing disk behind it.
 //!
-//! The log relies on this contract, and on nothing else. The bytes of a file survive a power cut after `fdatasync` has returned. A name (created,
-//! renamed or unlinked) survives after `fsync_dir` has returned. Before that, any subset of 512-byte sectors may survive, each as any write left it,
-//! and any subset of names. A write that fails or is cut short has written a prefix of its bytes.
+//! The log relies on this contract, and on nothing else. The bytes of a file survive a power cut
+//! after `fdatasync` has returned. A name (created, renamed or unlinked) survives after `fsync_dir`
+//! has returned. Before that, any subset of 512-byte sectors may survive, each as any write left
+//! it, and any subset of names. A write that fails or is cut short has written a prefix of its
+//! bytes.
 
 use std::fmt::Debug;
 use std::io;
@@ -62,8 +64,8 @@ pub trait Fs: Debug + Send + Sync + 'static {
     /// The system's.
     fn fsync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Locks the file at `path` exclusively, and creates it if it is missing. Returns `None` if another owner holds the lock. The lock ends when it
-    /// is dropped, or with the process.
+    /// Locks the file at `path` exclusively, and creates it if it is missing. Returns `None` if
+    /// another owner holds the lock. The lock ends when it is dropped, or with the process.
     ///
     /// # Errors
     /// The system's.
@@ -93,7 +95,8 @@ pub trait File: Debug + Send + Sync {
     /// The system's.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<usize>;
 
-    /// Reads into a prefix of `buffer` from `offset`, and returns its length; 0 is the end of the file.
+    /// Reads into a prefix of `buffer` from `offset`, and returns its length; 0 is the end of the
+    /// file.
     ///
     /// # Errors
     /// The system's.
@@ -102,12 +105,14 @@ pub trait File: Debug + Send + Sync {
     /// Makes bytes and length durable.
     ///
     /// # Errors
-    /// The system's. After an error the unsynced bytes may be lost although later calls succeed: never retry.
+    /// The system's. After an error the unsynced bytes may be lost although later calls succeed:
+    /// never retry.
     fn fdatasync(&self) -> io::Result<()>;
 }
 
-/// Writes `bytes` with one call. A short write is an error, and no second call writes the rest: after a power cut, it could leave a sector that is
-/// neither old nor new, which recovery would report as damage.
+/// Writes `bytes` with one call. A short write is an error, and no second call writes the rest:
+/// after a power cut, it could leave a sector that is neither old nor new, which recovery would
+/// report as damage.
 pub(crate) fn write_whole(file: &dyn File, offset: u64, bytes: &[u8]) -> io::Result<()> {
     loop {
         match file.write_at(offset, bytes) {
@@ -120,7 +125,11 @@ pub(crate) fn write_whole(file: &dyn File, offset: u64, bytes: &[u8]) -> io::Res
 }
 
 /// Fills `buffer`, with several calls if necessary. A file that ends earlier is an error.
-pub(crate) fn read_exact(file: &dyn File, mut offset: u64, mut buffer: &mut [u8]) -> io::Result<()> {
+pub(crate) fn read_exact(
+    file: &dyn File,
+    mut offset: u64,
+    mut buffer: &mut [u8],
+) -> io::Result<()> {
     while !buffer.is_empty() {
         match file.read_at(offset, buffer) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),

@@ -1,7 +1,9 @@
-//! Index of the entries in the segments, with 8 bytes for each entry. It also has the rules by which entries are added and removed.
+//! Index of the entries in the segments, with 8 bytes for each entry. It also has the rules by
+//! which entries are added and removed.
 //!
-//! Guarantees: the entries are contiguous, from `first` up to, but not including, `next`. A new entry replaces the one with its index and all after
-//! it. This is the only truncation, both here and on disk. Writing and recovery use the same code, so they lead to the same entries.
+//! Guarantees: the entries are contiguous, from `first` up to, but not including, `next`. A new
+//! entry replaces the one with its index and all after it. This is the only truncation, both here
+//! and on disk. Writing and recovery use the same code, so they lead to the same entries.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -50,9 +52,14 @@ pub(crate) struct Index {
 }
 
 impl Index {
-    /// Creates an index whose entries begin at `first`, for a log whose oldest segments were deleted.
+    /// Creates an index whose entries begin at `first`, for a log whose oldest segments were
+    /// deleted.
     pub(crate) fn starting_at(first: u64) -> Self {
-        Self { first, next: first, ..Self::default() }
+        Self {
+            first,
+            next: first,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn first(&self) -> u64 {
@@ -75,7 +82,10 @@ impl Index {
     /// The last entry; if there is none, the last purged one.
     pub(crate) fn last(&self) -> Option<LogId> {
         match self.terms.back() {
-            Some(start) => Some(LogId { term: start.term, index: self.next - 1 }),
+            Some(start) => Some(LogId {
+                term: start.term,
+                index: self.next - 1,
+            }),
             None => self.purged,
         }
     }
@@ -89,7 +99,10 @@ impl Index {
             return None;
         }
         let later = self.terms.partition_point(|start| start.index <= index);
-        Some(LogId { term: self.terms[later - 1].term, index })
+        Some(LogId {
+            term: self.terms[later - 1].term,
+            index,
+        })
     }
 
     /// The first entry held of each term, in order.
@@ -100,23 +113,38 @@ impl Index {
     /// Adds an entry, and removes the present ones at its index and after it.
     ///
     /// # Errors
-    /// [`Error::OutOfOrder`] if it would leave a gap or replace a purged entry. Then nothing has changed.
-    pub(crate) fn append(&mut self, segment: &Arc<Segment>, log_id: LogId, span: FrameSpan) -> Result<(), Error> {
+    /// [`Error::OutOfOrder`] if it would leave a gap or replace a purged entry. Then nothing has
+    /// changed.
+    pub(crate) fn append(
+        &mut self,
+        segment: &Arc<Segment>,
+        log_id: LogId,
+        span: FrameSpan,
+    ) -> Result<(), Error> {
         check_order(log_id.index, index_after(self.purged), self.next)?;
         self.truncate(log_id.index);
         self.next += 1;
-        if self.terms.back().is_none_or(|start| start.term != log_id.term) {
+        if self
+            .terms
+            .back()
+            .is_none_or(|start| start.term != log_id.term)
+        {
             self.terms.push_back(log_id);
         }
         match self.runs.back_mut() {
             Some(run) if Arc::ptr_eq(&run.segment, segment) => run.spans.push(span),
-            _ => self.runs.push_back(Run { segment: Arc::clone(segment), first: log_id.index, spans: vec![span] }),
+            _ => self.runs.push_back(Run {
+                segment: Arc::clone(segment),
+                first: log_id.index,
+                spans: vec![span],
+            }),
         }
         Ok(())
     }
 
-    /// Removes all entries up to and including `upto`. If the log does not have exactly that entry (it ends before, or its entry has another term),
-    /// all its entries are from another history. Then it removes all, and continues after `upto`.
+    /// Removes all entries up to and including `upto`. If the log does not have exactly that entry
+    /// (it ends before, or its entry has another term), all its entries are from another history.
+    /// Then it removes all, and continues after `upto`.
     pub(crate) fn purge(&mut self, upto: LogId) {
         if upto.index < index_after(self.purged) {
             return;
@@ -135,8 +163,9 @@ impl Index {
         self.purged = Some(upto);
     }
 
-    /// Returns chunks with the entries from `start` up to, but not including, `end` or the end of the log. They stop before the entries exceed
-    /// `bytes_max`, but have at least one entry. Each chunk spans at most `span_max` bytes, unless it has a single entry.
+    /// Returns chunks with the entries from `start` up to, but not including, `end` or the end of
+    /// the log. They stop before the entries exceed `bytes_max`, but have at least one entry. Each
+    /// chunk spans at most `span_max` bytes, unless it has a single entry.
     ///
     /// # Errors
     /// [`Error::Missing`] if `start` is not held.
@@ -148,22 +177,34 @@ impl Index {
         span_max: Offset,
     ) -> Result<Vec<Run>, Error> {
         if start < self.first || start >= self.next {
-            return Err(Error::Missing { index: start, first: self.first, next: self.next });
+            return Err(Error::Missing {
+                index: start,
+                first: self.first,
+                next: self.next,
+            });
         }
         let mut chunks: Vec<Run> = Vec::new();
         let mut bytes = 0;
         let from = self.runs.partition_point(|run| run.next() <= start);
         for run in self.runs.iter().skip(from) {
-            let skipped = usize::try_from(start.saturating_sub(run.first)).expect("a position in memory");
+            let skipped =
+                usize::try_from(start.saturating_sub(run.first)).expect("a position in memory");
             let mut is_fresh = true;
             for (index, &span) in (run.first + skipped as u64..end).zip(&run.spans[skipped..]) {
                 bytes += span.length as usize;
                 if bytes > bytes_max && !chunks.is_empty() {
                     return Ok(chunks);
                 }
-                match chunks.last_mut().filter(|chunk| !is_fresh && span.end() - chunk.spans[0].offset <= span_max) {
+                match chunks
+                    .last_mut()
+                    .filter(|chunk| !is_fresh && span.end() - chunk.spans[0].offset <= span_max)
+                {
                     Some(chunk) => chunk.spans.push(span),
-                    None => chunks.push(Run { segment: Arc::clone(&run.segment), first: index, spans: vec![span] }),
+                    None => chunks.push(Run {
+                        segment: Arc::clone(&run.segment),
+                        first: index,
+                        spans: vec![span],
+                    }),
                 }
                 is_fresh = false;
             }
@@ -177,12 +218,14 @@ impl Index {
             self.runs.pop_back();
         }
         if let Some(run) = self.runs.back_mut() {
-            run.spans.truncate(usize::try_from(index - run.first).unwrap_or(usize::MAX));
+            run.spans
+                .truncate(usize::try_from(index - run.first).unwrap_or(usize::MAX));
         }
         while self.terms.back().is_some_and(|start| start.index >= index) {
             self.terms.pop_back();
         }
-        // The index is below `first` only during recovery of a log whose older segments were deleted.
+        // The index is below `first` only during recovery of a log whose older segments were
+        // deleted.
         self.first = self.first.min(index);
         self.next = index;
     }
@@ -206,7 +249,11 @@ impl Index {
 
 /// Checks that a log which accepts indexes from `first` to `next` accepts `index`.
 pub(crate) fn check_order(index: u64, first: u64, next: u64) -> Result<(), Error> {
-    if index < first || index > next { Err(Error::OutOfOrder { index, first, next }) } else { Ok(()) }
+    if index < first || index > next {
+        Err(Error::OutOfOrder { index, first, next })
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns the index after `log_id`; 0 if there is none.

@@ -1,12 +1,15 @@
 //! Segmented write-ahead log of typed, CRC-chained records.
 //!
-//! A log is a directory of preallocated segments. It stores a member's identity, its entries, its term, vote and commit, and the marks of its
-//! snapshots. It handles bytes and indexes, without Raft, commands or an async runtime.
+//! A log is a directory of preallocated segments. It stores a member's identity, its entries, its
+//! term, vote and commit, and the marks of its snapshots. It handles bytes and indexes, without
+//! Raft, commands or an async runtime.
 //!
-//! **Guarantees.** Acknowledged records survive a crash. A log returns records in the order in which they were written, as a prefix of them, or not
-//! at all: it removes a torn end, and refuses any other damage with file and offset (`tail` has the rules).
+//! **Guarantees.** Acknowledged records survive a crash. A log returns records in the order in
+//! which they were written, as a prefix of them, or not at all: it removes a torn end, and refuses
+//! any other damage with file and offset (`tail` has the rules).
 //!
-//! **Tasks of the owner.** It caches recent entries, decides what to purge, and ends the process when the disk fails.
+//! **Tasks of the owner.** It caches recent entries, decides what to purge, and ends the process
+//! when the disk fails.
 
 mod error;
 mod record;

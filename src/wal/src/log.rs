@@ -1,7 +1,9 @@
-//! The log itself, synchronous and owned by one thread. It interprets the records, and decides when they must be on disk.
+//! The log itself, synchronous and owned by one thread. It interprets the records, and decides when
+//! they must be on disk.
 //!
-//! Records are staged, then committed as a group: one write, and one fdatasync if the group has an entry, a change of term or vote, or a snapshot.
-//! When a segment is full, the log begins a new one. It deletes purged segments. After a failed system call, it accepts nothing more.
+//! Records are staged, then committed as a group: one write, and one fdatasync if the group has an
+//! entry, a change of term or vote, or a snapshot. When a segment is full, the log begins a new
+//! one. It deletes purged segments. After a failed system call, it accepts nothing more.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -28,7 +30,8 @@ pub const SEGMENT_BYTES: u32 = 64_000_000;
 /// Options of a log.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Size of a new segment in bytes, at most 1 GiB. A segment is larger if its first records need it. Tests use small ones.
+    /// Size of a new segment in bytes, at most 1 GiB. A segment is larger if its first records need
+    /// it. Tests use small ones.
     pub segment_bytes: u32,
     /// Observer of writes and syncs.
     pub observer: Arc<dyn Observer>,
@@ -36,12 +39,15 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        Self { segment_bytes: SEGMENT_BYTES, observer: Arc::new(()) }
+        Self {
+            segment_bytes: SEGMENT_BYTES,
+            observer: Arc::new(()),
+        }
     }
 }
 
-/// State of a log when it was opened. Its entries are read through [`Log::reader`], so that they are never in memory
-/// twice.
+/// State of a log when it was opened. Its entries are read through [`Log::reader`], so that they
+/// are never in memory twice.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovered {
     /// The metadata with which the log was created.
@@ -84,30 +90,51 @@ impl Log {
     /// Whether `dir` holds a log.
     ///
     /// # Errors
-    /// [`Error::Foreign`] or [`Error::Corrupt`] if `dir` has files that prevent a log in it; [`Error::Io`].
+    /// [`Error::Foreign`] or [`Error::Corrupt`] if `dir` has files that prevent a log in it;
+    /// [`Error::Io`].
     pub fn exists(fs: &dyn Fs, dir: &Path) -> Result<bool, Error> {
         Ok(!list(fs, dir)?.is_empty())
     }
 
-    /// Creates a log in `dir` and opens it. A missing directory is created too. The log keeps `metadata` for good, and each opening returns it.
+    /// Creates a log in `dir` and opens it. A missing directory is created too. The log keeps
+    /// `metadata` for good, and each opening returns it.
     ///
     /// # Errors
-    /// [`Error::Exists`], [`Error::Foreign`] or [`Error::Locked`] if the directory is taken; [`Error::TooLarge`]; [`Error::Io`].
-    pub fn create(fs: Arc<dyn Fs>, dir: &Path, metadata: &[u8], options: Options) -> Result<(Self, Recovered), Error> {
+    /// [`Error::Exists`], [`Error::Foreign`] or [`Error::Locked`] if the directory is taken;
+    /// [`Error::TooLarge`]; [`Error::Io`].
+    pub fn create(
+        fs: Arc<dyn Fs>,
+        dir: &Path,
+        metadata: &[u8],
+        options: Options,
+    ) -> Result<(Self, Recovered), Error> {
         fs.create_dir(dir).context("create", dir)?;
         if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             fs.fsync_dir(parent).context("fsync", parent)?;
         }
         if Self::exists(&*fs, dir)? {
-            return Err(Error::Exists { dir: dir.to_path_buf() });
+            return Err(Error::Exists {
+                dir: dir.to_path_buf(),
+            });
         }
         let lock = lock(&*fs, dir)?;
         if Self::exists(&*fs, dir)? {
-            return Err(Error::Exists { dir: dir.to_path_buf() });
+            return Err(Error::Exists {
+                dir: dir.to_path_buf(),
+            });
         }
-        let name = SegmentName { sequence: 0, first: 0 };
-        let opening =
-            OpeningRecords { name, chain: 0, metadata, snapshot: None, purged: None, state: State::default() };
+        let name = SegmentName {
+            sequence: 0,
+            first: 0,
+        };
+        let opening = OpeningRecords {
+            name,
+            chain: 0,
+            metadata,
+            snapshot: None,
+            purged: None,
+            state: State::default(),
+        };
         let opening = opening.encode(options.segment_bytes, 0)?;
         Segment::create(&*fs, dir, name, opening.size, &opening.bytes)?;
         Self::start(fs, dir, lock, options)
@@ -128,24 +155,34 @@ impl Log {
     /// Opens the log in `dir`.
     ///
     /// # Errors
-    /// [`Error::NotFound`] if there is none; [`Error::Locked`], [`Error::Foreign`], [`Error::UnknownFormat`], [`Error::Corrupt`] if it
-    /// cannot be used; [`Error::Io`].
+    /// [`Error::NotFound`] if there is none; [`Error::Locked`], [`Error::Foreign`],
+    /// [`Error::UnknownFormat`], [`Error::Corrupt`] if it cannot be used; [`Error::Io`].
     pub fn open(fs: Arc<dyn Fs>, dir: &Path, options: Options) -> Result<(Self, Recovered), Error> {
         // This check comes before the lock, which would create a file in a directory without a log.
         if !Self::exists(&*fs, dir)? {
-            return Err(Error::NotFound { dir: dir.to_path_buf() });
+            return Err(Error::NotFound {
+                dir: dir.to_path_buf(),
+            });
         }
         let lock = lock(&*fs, dir)?;
         Self::start(fs, dir, lock, options)
     }
 
-    fn start(fs: Arc<dyn Fs>, dir: &Path, lock: Box<dyn Lock>, options: Options) -> Result<(Self, Recovered), Error> {
+    fn start(
+        fs: Arc<dyn Fs>,
+        dir: &Path,
+        lock: Box<dyn Lock>,
+        options: Options,
+    ) -> Result<(Self, Recovered), Error> {
         remove_temporary(&*fs, dir)?;
         let replay = recover(&*fs, dir, &list(&*fs, dir)?)?;
         let metadata = replay.metadata.unwrap_or_default();
         let recovered = Recovered {
             metadata: metadata.clone(),
-            state: State { commit: clamp(replay.state.commit, replay.index.last()), ..replay.state },
+            state: State {
+                commit: clamp(replay.state.commit, replay.index.last()),
+                ..replay.state
+            },
             snapshot: replay.snapshot.clone(),
             purged: replay.index.purged(),
             last: replay.index.last(),
@@ -153,7 +190,12 @@ impl Log {
         };
         let tail = Arc::clone(&replay.segments[replay.segments.len() - 1]);
         let mut log = Self {
-            appender: Appender::new(tail, replay.end, replay.chain, Arc::clone(&options.observer)),
+            appender: Appender::new(
+                tail,
+                replay.end,
+                replay.chain,
+                Arc::clone(&options.observer),
+            ),
             fs,
             dir: dir.to_path_buf(),
             options,
@@ -174,20 +216,31 @@ impl Log {
         Ok((log, recovered))
     }
 
-    /// Returns a reader of the entries. Any number of readers may exist, on any thread, and they may outlive the log.
+    /// Returns a reader of the entries. Any number of readers may exist, on any thread, and they
+    /// may outlive the log.
     #[must_use]
     pub fn reader(&self) -> Reader {
-        Reader { index: Arc::clone(&self.index) }
+        Reader {
+            index: Arc::clone(&self.index),
+        }
     }
 
-    /// Stages an entry. If the log has an entry with this index, the new one replaces it and all after it.
+    /// Stages an entry. If the log has an entry with this index, the new one replaces it and all
+    /// after it.
     ///
     /// # Errors
     /// [`Error::OutOfOrder`], [`Error::TooLarge`]: nothing was staged. [`Error::Io`], [`Error::Failed`]: drop the log.
     pub fn append(&mut self, entry: &Entry) -> Result<(), Error> {
         let log_id = entry.log_id();
-        check_order(log_id.index, index_after(self.index.read().purged()), self.next)?;
-        let span = self.stage(&Record::Entry { log_id, payload: &entry.payload })?;
+        check_order(
+            log_id.index,
+            index_after(self.index.read().purged()),
+            self.next,
+        )?;
+        let span = self.stage(&Record::Entry {
+            log_id,
+            payload: &entry.payload,
+        })?;
         self.staged.push((log_id, span));
         self.next = index_after(Some(log_id));
         self.must_sync = true;
@@ -209,19 +262,24 @@ impl Log {
         Ok(())
     }
 
-    /// Stages the mark of a snapshot that is durable already. Entries up to it may be deleted once they are purged.
+    /// Stages the mark of a snapshot that is durable already. Entries up to it may be deleted once
+    /// they are purged.
     ///
     /// # Errors
     /// [`Error::TooLarge`]: nothing was staged. [`Error::Io`], [`Error::Failed`]: drop the log.
     pub fn save_snapshot(&mut self, snapshot: Snapshot) -> Result<(), Error> {
-        self.stage(&Record::Snapshot { log_id: snapshot.log_id, data: &snapshot.data })?;
+        self.stage(&Record::Snapshot {
+            log_id: snapshot.log_id,
+            data: &snapshot.data,
+        })?;
         self.snapshot = Some(snapshot);
         self.must_sync = true;
         Ok(())
     }
 
-    /// Removes the entries up to and including `upto`. If the log does not have exactly that entry (it ends before, or its entry has another term),
-    /// it removes all entries and continues after `upto`. Does nothing if `upto` was purged before.
+    /// Removes the entries up to and including `upto`. If the log does not have exactly that entry
+    /// (it ends before, or its entry has another term), it removes all entries and continues after
+    /// `upto`. Does nothing if `upto` was purged before.
     ///
     /// # Errors
     /// [`Error::Io`], [`Error::Failed`]: drop the log.
@@ -261,8 +319,8 @@ impl Log {
         })
     }
 
-    /// Deletes, oldest first, the segments whose entries are all purged and covered by the last snapshot, after making sure that both
-    /// marks are on disk.
+    /// Deletes, oldest first, the segments whose entries are all purged and covered by the last
+    /// snapshot, after making sure that both marks are on disk.
     ///
     /// # Errors
     /// As for [`Log::commit`].
@@ -270,7 +328,11 @@ impl Log {
         let purged = index_after(self.index.read().purged());
         let covered = index_after(self.snapshot.as_ref().map(|snapshot| snapshot.log_id));
         let kept = purged.min(covered);
-        while self.segments.get(1).is_some_and(|next| next.name.first <= kept) {
+        while self
+            .segments
+            .get(1)
+            .is_some_and(|next| next.name.first <= kept)
+        {
             self.flush()?;
             self.attempt(Self::delete_oldest)?;
         }
@@ -279,7 +341,9 @@ impl Log {
 
     fn delete_oldest(&mut self) -> Result<(), Error> {
         if let Some(oldest) = self.segments.pop_front() {
-            self.fs.unlink(&oldest.path).context("unlink", &oldest.path)?;
+            self.fs
+                .unlink(&oldest.path)
+                .context("unlink", &oldest.path)?;
             // One by one, so that no power cut can leave a gap.
             self.fs.fsync_dir(&self.dir).context("fsync", &self.dir)?;
         }
@@ -300,7 +364,10 @@ impl Log {
     fn cut(&mut self, needed: usize) -> Result<(), Error> {
         self.write()?;
         self.sync()?;
-        let name = SegmentName { sequence: self.appender.segment().name.sequence + 1, first: self.next };
+        let name = SegmentName {
+            sequence: self.appender.segment().name.sequence + 1,
+            first: self.next,
+        };
         let opening = OpeningRecords {
             name,
             chain: self.appender.chain(),
@@ -310,9 +377,17 @@ impl Log {
             state: self.state,
         };
         let opening = opening.encode(self.options.segment_bytes, needed)?;
-        let segment = Arc::new(Segment::create(&*self.fs, &self.dir, name, opening.size, &opening.bytes)?);
-        let end = Offset::try_from(opening.bytes.len()).expect("within a segment, which is below 4 GiB");
-        self.appender.move_to(Arc::clone(&segment), end, opening.chain);
+        let segment = Arc::new(Segment::create(
+            &*self.fs,
+            &self.dir,
+            name,
+            opening.size,
+            &opening.bytes,
+        )?);
+        let end =
+            Offset::try_from(opening.bytes.len()).expect("within a segment, which is below 4 GiB");
+        self.appender
+            .move_to(Arc::clone(&segment), end, opening.chain);
         self.segments.push_back(segment);
         Ok(())
     }
@@ -333,7 +408,10 @@ impl Log {
     }
 
     /// Runs an action on the disk. After the first failure, it runs none any more.
-    fn attempt<T>(&mut self, action: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
+    fn attempt<T>(
+        &mut self,
+        action: impl FnOnce(&mut Self) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         if self.has_failed {
             return Err(Error::Failed);
         }
@@ -345,7 +423,11 @@ impl Log {
 
 fn lock(fs: &dyn Fs, dir: &Path) -> Result<Box<dyn Lock>, Error> {
     let path = dir.join(LOCK_FILE);
-    fs.lock(&path).context("lock", &path)?.ok_or_else(|| Error::Locked { dir: dir.to_path_buf() })
+    fs.lock(&path)
+        .context("lock", &path)?
+        .ok_or_else(|| Error::Locked {
+            dir: dir.to_path_buf(),
+        })
 }
 
 /// Removes an unfinished segment that a crash left.

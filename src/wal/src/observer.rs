@@ -3,7 +3,8 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-/// Observer of every write and sync. The thread that made the call calls it, so it must return at once.
+/// Observer of every write and sync. The thread that made the call calls it, so it must return at
+/// once.
 pub trait Observer: Debug + Send + Sync {
     /// Reports that a write of `bytes` bytes took this long.
     fn written(&self, bytes: usize, took: Duration);

@@ -2,7 +2,8 @@
 
 use crate::error::Error;
 use crate::format::{
-    FRAME_HEADER, MAX_BODY, Offset, Place, Record, SECTOR, SEGMENT_HEADER, SegmentHeader, encode, frame_len,
+    FRAME_HEADER, MAX_BODY, Offset, Place, Record, SECTOR, SEGMENT_HEADER, SegmentHeader, encode,
+    frame_len,
 };
 use crate::record::{LogId, Snapshot, State};
 use crate::segment::SegmentName;
@@ -33,31 +34,56 @@ pub(crate) struct OpeningBytes {
 }
 
 impl OpeningRecords<'_> {
-    /// Encodes the header and the records, for a segment of at least `size_min` bytes with space for a frame of `needed` bytes.
+    /// Encodes the header and the records, for a segment of at least `size_min` bytes with space
+    /// for a frame of `needed` bytes.
     ///
     /// # Errors
     /// [`Error::TooLarge`] if the metadata is.
     pub(crate) fn encode(&self, size_min: Offset, needed: usize) -> Result<OpeningBytes, Error> {
         if self.metadata.len() > MAX_BODY {
-            return Err(Error::TooLarge { bytes: self.metadata.len(), limit: MAX_BODY });
+            return Err(Error::TooLarge {
+                bytes: self.metadata.len(),
+                limit: MAX_BODY,
+            });
         }
         let records = self.records();
-        let length = SEGMENT_HEADER + records.iter().map(|record| frame_len(record.body_len())).sum::<usize>();
-        let size = (length + needed).max(size_min.min(SEGMENT_MAX) as usize).next_multiple_of(SECTOR);
+        let length = SEGMENT_HEADER
+            + records
+                .iter()
+                .map(|record| frame_len(record.body_len()))
+                .sum::<usize>();
+        let size = (length + needed)
+            .max(size_min.min(SEGMENT_MAX) as usize)
+            .next_multiple_of(SECTOR);
         let SegmentName { sequence, first } = self.name;
-        let mut bytes = SegmentHeader { sequence, first, size: size as u64 }.encode().to_vec();
+        let mut bytes = SegmentHeader {
+            sequence,
+            first,
+            size: size as u64,
+        }
+        .encode()
+        .to_vec();
         let mut chain = self.chain;
         for record in &records {
-            let place = Place { sequence, offset: offset(bytes.len()) };
+            let place = Place {
+                sequence,
+                offset: offset(bytes.len()),
+            };
             chain = encode(record, place, offset(SEGMENT_HEADER), chain, &mut bytes);
         }
-        Ok(OpeningBytes { bytes, chain, size: offset(size) })
+        Ok(OpeningBytes {
+            bytes,
+            chain,
+            size: offset(size),
+        })
     }
 
     fn records(&self) -> Vec<Record<'_>> {
         let mut records = vec![Record::Crc(self.chain), Record::Metadata(self.metadata)];
-        records
-            .extend(self.snapshot.map(|snapshot| Record::Snapshot { log_id: snapshot.log_id, data: &snapshot.data }));
+        records.extend(self.snapshot.map(|snapshot| Record::Snapshot {
+            log_id: snapshot.log_id,
+            data: &snapshot.data,
+        }));
         records.extend(self.purged.map(Record::Purge));
         records.push(Record::State(self.state));
         records
@@ -65,7 +91,9 @@ impl OpeningRecords<'_> {
 }
 
 /// Three records of the largest size and a minimum of 1 GiB stay far below 4 GiB.
-const _: () = assert!(SEGMENT_MAX as u64 + 4 * (MAX_BODY + FRAME_HEADER + SECTOR) as u64 <= Offset::MAX as u64);
+const _: () = assert!(
+    SEGMENT_MAX as u64 + 4 * (MAX_BODY + FRAME_HEADER + SECTOR) as u64 <= Offset::MAX as u64
+);
 
 fn offset(within: usize) -> Offset {
     Offset::try_from(within).expect("bounded by the limits above")

@@ -1,6 +1,7 @@
 //! The operating system's file system behind the port of `fs`.
 //!
-//! Only the owner can read the files (0600, directories 0700), because a log contains secrets of the cluster's users.
+//! Only the owner can read the files (0600, directories 0700), because a log contains secrets of
+//! the cluster's users.
 
 use std::fs::{DirBuilder, OpenOptions, TryLockError};
 use std::io;
@@ -44,12 +45,21 @@ impl Fs for RealFs {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)?;
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(path)?;
         Ok(Arc::new(RealFile(file)))
     }
 
     fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>> {
-        let file = OpenOptions::new().read(true).write(access == Access::ReadWrite).open(path)?;
+        let file = OpenOptions::new()
+            .read(true)
+            .write(access == Access::ReadWrite)
+            .open(path)?;
         Ok(Arc::new(RealFile(file)))
     }
 
@@ -66,7 +76,12 @@ impl Fs for RealFs {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Lock>>> {
-        let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+        let file = OpenOptions::new()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(path)?;
         match file.try_lock() {
             Ok(()) => Ok(Some(Box::new(RealLock { _file: file }))),
             Err(TryLockError::WouldBlock) => Ok(None),
@@ -83,7 +98,8 @@ impl File for RealFile {
     fn preallocate(&self, bytes: u64) -> io::Result<()> {
         match fallocate(&self.0, FallocateFlags::empty(), 0, bytes) {
             Ok(()) => Ok(()),
-            // Some file systems cannot reserve space (NFS, ZFS). Zeros take the same space and read the same.
+            // Some file systems cannot reserve space (NFS, ZFS). Zeros take the same space and read
+            // the same.
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.fill_with_zeros(bytes),
             Err(error) => Err(error.into()),
         }
@@ -105,7 +121,10 @@ impl File for RealFile {
 /// Frees the space of a deleted file gradually when its last handle is dropped.
 impl Drop for RealFile {
     fn drop(&mut self) {
-        if self.0.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
+        if self
+            .0
+            .metadata()
+            .is_ok_and(|metadata| metadata.nlink() == 0)
             && let Ok(file) = self.0.try_clone()
         {
             disk::file(file);
@@ -117,7 +136,8 @@ impl RealFile {
     fn fill_with_zeros(&self, bytes: u64) -> io::Result<()> {
         let mut offset = self.size()?;
         while offset < bytes {
-            let chunk = usize::try_from(bytes - offset).map_or(ZERO_CHUNK, |left| left.min(ZERO_CHUNK));
+            let chunk =
+                usize::try_from(bytes - offset).map_or(ZERO_CHUNK, |left| left.min(ZERO_CHUNK));
             self.0.write_all_at(&[0; ZERO_CHUNK][..chunk], offset)?;
             offset += chunk as u64;
         }

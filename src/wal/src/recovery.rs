@@ -1,8 +1,10 @@
-//! Recovers a log: reads its state, finds its entries and its end, and repairs an interrupted write.
+//! Recovers a log: reads its state, finds its entries and its end, and repairs an interrupted
+//! write.
 //!
-//! Guarantees: all records that it returns are on disk. The last process may have ended between a write and its sync, or after a failed sync. After a
-//! failed sync, the system may treat pages as clean that never reached the disk. So recovery writes the unproven end of the log again, and syncs it.
-//! If a crash interrupts recovery, the next recovery has the same result.
+//! Guarantees: all records that it returns are on disk. The last process may have ended between a
+//! write and its sync, or after a failed sync. After a failed sync, the system may treat pages as
+//! clean that never reached the disk. So recovery writes the unproven end of the log again, and
+//! syncs it. If a crash interrupts recovery, the next recovery has the same result.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -23,7 +25,8 @@ const CHUNK: Offset = 1 << 20;
 /// Bytes of a frame's head.
 const HEAD: Offset = 8;
 
-/// An interrupted write that was found at the end of the log and removed. None of it had been acknowledged.
+/// An interrupted write that was found at the end of the log and removed. None of it had been
+/// acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TornTail {
     /// The segment.
@@ -52,13 +55,22 @@ pub(crate) struct Replay {
 /// Reads the segments `names` of `dir`, oldest first, and prepares the last one for new records.
 pub(crate) fn recover(fs: &dyn Fs, dir: &Path, names: &[SegmentName]) -> Result<Replay, Error> {
     let (Some(oldest), Some(newest)) = (names.first(), names.last()) else {
-        return Err(Error::NotFound { dir: dir.to_path_buf() });
+        return Err(Error::NotFound {
+            dir: dir.to_path_buf(),
+        });
     };
-    let mut replay = Replay { index: Index::starting_at(oldest.first), ..Replay::default() };
+    let mut replay = Replay {
+        index: Index::starting_at(oldest.first),
+        ..Replay::default()
+    };
     let mut chain = None;
     let (end, synced_to) = loop {
         let name = names[replay.segments.len()];
-        let access = if name == *newest { Access::ReadWrite } else { Access::Read };
+        let access = if name == *newest {
+            Access::ReadWrite
+        } else {
+            Access::Read
+        };
         let segment = Arc::new(Segment::open(fs, dir, name, access)?);
         let mut scanner = Scanner::new(&segment, chain);
         let end = replay.read(&segment, &mut scanner)?;
@@ -69,12 +81,17 @@ pub(crate) fn recover(fs: &dyn Fs, dir: &Path, names: &[SegmentName]) -> Result<
             break (end, synced_to);
         }
         if end.dirty_end.is_some() {
-            return Err(segment.corrupt(end.offset, "an interrupted write in a segment that is not the last"));
+            return Err(segment.corrupt(
+                end.offset,
+                "an interrupted write in a segment that is not the last",
+            ));
         }
     };
     if !replay.index.is_complete() {
-        return Err(replay.segments[0]
-            .corrupt(0, "the segments before this one are missing, and their entries were not purged"));
+        return Err(replay.segments[0].corrupt(
+            0,
+            "the segments before this one are missing, and their entries were not purged",
+        ));
     }
     let tail = &replay.segments[replay.segments.len() - 1];
     mend(tail, end, synced_to)?;
@@ -88,11 +105,12 @@ pub(crate) fn recover(fs: &dyn Fs, dir: &Path, names: &[SegmentName]) -> Result<
     Ok(replay)
 }
 
-/// Sets the bytes of an interrupted write to zero, writes the records again that are not proven to be on disk, and syncs.
+/// Sets the bytes of an interrupted write to zero, writes the records again that are not proven to
+/// be on disk, and syncs.
 fn mend(segment: &Segment, end: End, synced_to: Offset) -> Result<(), Error> {
     if let Some(dirty_end) = end.dirty_end {
-        // The head shows that the write was interrupted, so it is removed last. If recovery is interrupted too, the next one still recognises the
-        // torn end.
+        // The head shows that the write was interrupted, so it is removed last. If recovery is
+        // interrupted too, the next one still recognises the torn end.
         let after_head = (end.offset + HEAD).min(dirty_end);
         wipe(segment, after_head, dirty_end)?;
         wipe(segment, end.offset, after_head)?;
@@ -114,7 +132,11 @@ fn wipe(segment: &Segment, from: Offset, to: Offset) -> Result<(), Error> {
     segment.file.fdatasync().context("fdatasync", &segment.path)
 }
 
-fn for_chunks(from: Offset, to: Offset, mut each: impl FnMut(Offset, usize) -> Result<(), Error>) -> Result<(), Error> {
+fn for_chunks(
+    from: Offset,
+    to: Offset,
+    mut each: impl FnMut(Offset, usize) -> Result<(), Error>,
+) -> Result<(), Error> {
     let mut offset = from;
     while offset < to {
         let length = CHUNK.min(to - offset);
@@ -139,20 +161,25 @@ impl Replay {
             Record::Crc(_) => {}
             Record::Metadata(bytes) => match &self.metadata {
                 Some(known) if known != bytes => {
-                    return Err(
-                        segment.corrupt(located.span.offset, "the metadata differs from that of the segment before")
-                    );
+                    return Err(segment.corrupt(
+                        located.span.offset,
+                        "the metadata differs from that of the segment before",
+                    ));
                 }
                 Some(_) => {}
                 None => self.metadata = Some(Bytes::copy_from_slice(bytes)),
             },
             Record::Entry { log_id, .. } => {
                 let appended = self.index.append(segment, log_id, located.span);
-                appended.map_err(|error| segment.corrupt(located.span.offset, error.to_string()))?;
+                appended
+                    .map_err(|error| segment.corrupt(located.span.offset, error.to_string()))?;
             }
             Record::State(state) => self.state = state,
             Record::Snapshot { log_id, data } => {
-                self.snapshot = Some(Snapshot { log_id, data: Bytes::copy_from_slice(data) })
+                self.snapshot = Some(Snapshot {
+                    log_id,
+                    data: Bytes::copy_from_slice(data),
+                })
             }
             Record::Purge(upto) => self.index.purge(upto),
         }

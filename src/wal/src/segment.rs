@@ -1,7 +1,8 @@
 //! Segment files: names, creation and opening. It also checks the other files in a log's directory.
 //!
-//! A segment gets its name only when it is complete: it is created as `next.tmp`, filled with its opening records, synced, and renamed, and the
-//! rename is synced. So every named segment has a valid header and valid opening records. If not, it is damaged.
+//! A segment gets its name only when it is complete: it is created as `next.tmp`, filled with its
+//! opening records, synced, and renamed, and the rename is synced. So every named segment has a
+//! valid header and valid opening records. If not, it is damaged.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -30,7 +31,10 @@ pub(crate) struct SegmentName {
 impl SegmentName {
     fn parse(name: &str) -> Option<Self> {
         let (sequence, first) = name.strip_suffix(SUFFIX)?.split_once('-')?;
-        Some(Self { sequence: parse_hex(sequence)?, first: parse_hex(first)? })
+        Some(Self {
+            sequence: parse_hex(sequence)?,
+            first: parse_hex(first)?,
+        })
     }
 }
 
@@ -41,8 +45,13 @@ impl fmt::Display for SegmentName {
 }
 
 fn parse_hex(digits: &str) -> Option<u64> {
-    let is_ours = digits.len() == 16 && digits.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
-    is_ours.then(|| u64::from_str_radix(digits, 16).ok()).flatten()
+    let is_ours = digits.len() == 16
+        && digits
+            .bytes()
+            .all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
+    is_ours
+        .then(|| u64::from_str_radix(digits, 16).ok())
+        .flatten()
 }
 
 /// Folder that `mkfs` creates: a log may have a disk of its own.
@@ -57,14 +66,26 @@ pub(crate) fn list(fs: &dyn Fs, dir: &Path) -> Result<Vec<SegmentName>, Error> {
         listed => listed.context("list", dir)?,
     };
     let mut segments = Vec::new();
-    for name in names.iter().filter(|name| ![LOCK_FILE, TEMPORARY_FILE, MOUNTED].contains(&name.as_str())) {
-        segments.push(SegmentName::parse(name).ok_or_else(|| Error::Foreign { file: dir.join(name) })?);
+    for name in names
+        .iter()
+        .filter(|name| ![LOCK_FILE, TEMPORARY_FILE, MOUNTED].contains(&name.as_str()))
+    {
+        segments.push(SegmentName::parse(name).ok_or_else(|| Error::Foreign {
+            file: dir.join(name),
+        })?);
     }
     segments.sort_unstable();
     for pair in segments.windows(2) {
         if pair[0].sequence.checked_add(1) != Some(pair[1].sequence) {
-            let what = format!("the segment does not follow {}: one is missing or doubled", pair[0]);
-            return Err(Error::Corrupt { file: dir.join(pair[1].to_string()), offset: 0, what });
+            let what = format!(
+                "the segment does not follow {}: one is missing or doubled",
+                pair[0]
+            );
+            return Err(Error::Corrupt {
+                file: dir.join(pair[1].to_string()),
+                offset: 0,
+                what,
+            });
         }
     }
     Ok(segments)
@@ -81,7 +102,8 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    /// Creates a segment of `size` bytes that begins with `opening` (header included). It is durable when this returns.
+    /// Creates a segment of `size` bytes that begins with `opening` (header included). It is
+    /// durable when this returns.
     pub(crate) fn create(
         fs: &dyn Fs,
         dir: &Path,
@@ -91,46 +113,85 @@ impl Segment {
     ) -> Result<Self, Error> {
         let temporary = dir.join(TEMPORARY_FILE);
         let file = fs.create(&temporary).context("create", &temporary)?;
-        file.preallocate(size.into()).context("preallocate", &temporary)?;
+        file.preallocate(size.into())
+            .context("preallocate", &temporary)?;
         write_whole(&*file, 0, opening).context("write", &temporary)?;
         file.fdatasync().context("fdatasync", &temporary)?;
         let path = dir.join(name.to_string());
         fs.rename(&temporary, &path).context("rename", &temporary)?;
         fs.fsync_dir(dir).context("fsync", dir)?;
-        Ok(Self { name, path, file, size })
+        Ok(Self {
+            name,
+            path,
+            file,
+            size,
+        })
     }
 
     /// Opens a segment and checks its header.
-    pub(crate) fn open(fs: &dyn Fs, dir: &Path, name: SegmentName, access: Access) -> Result<Self, Error> {
+    pub(crate) fn open(
+        fs: &dyn Fs,
+        dir: &Path,
+        name: SegmentName,
+        access: Access,
+    ) -> Result<Self, Error> {
         let path = dir.join(name.to_string());
         let file = fs.open(&path, access).context("open", &path)?;
         let length = file.size().context("stat", &path)?;
-        let corrupt = |offset, what: String| Error::Corrupt { file: path.clone(), offset, what };
+        let corrupt = |offset, what: String| Error::Corrupt {
+            file: path.clone(),
+            offset,
+            what,
+        };
         if length < SEGMENT_HEADER as u64 {
-            return Err(corrupt(length, "the file ends within its header".to_owned()));
+            return Err(corrupt(
+                length,
+                "the file ends within its header".to_owned(),
+            ));
         }
         let mut bytes = [0; SEGMENT_HEADER];
         read_exact(&*file, 0, &mut bytes).context("read", &path)?;
         let header = SegmentHeader::decode(&bytes).map_err(|bad| match bad {
             BadHeader::Magic => corrupt(0, "the file does not begin as a segment does".to_owned()),
-            BadHeader::Format(found) => Error::UnknownFormat { file: path.clone(), found, known: FORMAT },
-            BadHeader::Checksum => corrupt(0, "the checksum of the header does not match".to_owned()),
+            BadHeader::Format(found) => Error::UnknownFormat {
+                file: path.clone(),
+                found,
+                known: FORMAT,
+            },
+            BadHeader::Checksum => {
+                corrupt(0, "the checksum of the header does not match".to_owned())
+            }
         })?;
         if (header.sequence, header.first) != (name.sequence, name.first) {
-            return Err(corrupt(16, "the header names another segment than the file name".to_owned()));
+            return Err(corrupt(
+                16,
+                "the header names another segment than the file name".to_owned(),
+            ));
         }
         if header.size != length {
-            let what = format!("the file has {length} bytes but was made with {}: it was cut or extended", header.size);
+            let what = format!(
+                "the file has {length} bytes but was made with {}: it was cut or extended",
+                header.size
+            );
             return Err(corrupt(length.min(header.size), what));
         }
-        let size =
-            Offset::try_from(length).map_err(|_| corrupt(32, "the file is larger than a segment can be".to_owned()))?;
-        Ok(Self { name, path, file, size })
+        let size = Offset::try_from(length)
+            .map_err(|_| corrupt(32, "the file is larger than a segment can be".to_owned()))?;
+        Ok(Self {
+            name,
+            path,
+            file,
+            size,
+        })
     }
 
     /// Returns the error for damage at `offset`.
     pub(crate) fn corrupt(&self, offset: Offset, what: impl Into<String>) -> Error {
-        Error::Corrupt { file: self.path.clone(), offset: offset.into(), what: what.into() }
+        Error::Corrupt {
+            file: self.path.clone(),
+            offset: offset.into(),
+            what: what.into(),
+        }
     }
 }
 
@@ -140,7 +201,10 @@ mod tests {
 
     #[test]
     fn names_are_exact() {
-        let name = SegmentName { sequence: 0x2a, first: u64::MAX };
+        let name = SegmentName {
+            sequence: 0x2a,
+            first: u64::MAX,
+        };
         assert_eq!(name.to_string(), "000000000000002a-ffffffffffffffff.wal");
         assert_eq!(SegmentName::parse(&name.to_string()), Some(name));
         for foreign in [

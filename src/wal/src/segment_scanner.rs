@@ -1,10 +1,13 @@
-//! Reads a segment from its beginning, record by record, with all checks that need no other segment.
+//! Reads a segment from its beginning, record by record, with all checks that need no other
+//! segment.
 //!
-//! The read window or the largest record bounds the memory. Only a damaged end is read as a whole, to classify it.
-//! `recovery` and `dump` interpret the records.
+//! The read window or the largest record bounds the memory. Only a damaged end is read as a whole,
+//! to classify it. `recovery` and `dump` interpret the records.
 
 use crate::error::{Error, IoContext};
-use crate::format::{ALIGN, FRAME_HEADER, Frame, Head, Offset, Place, Record, SEGMENT_HEADER, frame_len, next_chain};
+use crate::format::{
+    ALIGN, FRAME_HEADER, Frame, Head, Offset, Place, Record, SEGMENT_HEADER, frame_len, next_chain,
+};
 use crate::fs::read_exact;
 use crate::index::FrameSpan;
 use crate::segment::Segment;
@@ -47,11 +50,22 @@ pub(crate) struct Scanner<'a> {
 }
 
 impl<'a> Scanner<'a> {
-    /// Begins to read a segment. `chain` is the one at the end of the previous segment, if that was read.
+    /// Begins to read a segment. `chain` is the one at the end of the previous segment, if that was
+    /// read.
     pub(crate) fn new(segment: &'a Segment, chain: Option<u32>) -> Self {
         let offset = Offset::try_from(SEGMENT_HEADER).expect("forty");
-        let window = Window { start: 0, bytes: Vec::new() };
-        Self { segment, window, offset, chain, expected: Expected::Crc, synced_to: offset }
+        let window = Window {
+            start: 0,
+            bytes: Vec::new(),
+        };
+        Self {
+            segment,
+            window,
+            offset,
+            chain,
+            expected: Expected::Crc,
+            synced_to: offset,
+        }
     }
 
     /// The chain after the records read so far.
@@ -66,29 +80,46 @@ impl<'a> Scanner<'a> {
 
     /// Reads the next record.
     pub(crate) fn step(&mut self) -> Result<Step<'_>, Error> {
-        let (segment, offset) = (self.segment, self.offset);
+        let segment = self.segment;
+        let offset = self.offset;
         if offset == segment.size {
             return self.end().map(Step::End);
         }
-        let Head::Valid { length, .. } = Head::parse(self.window.get(segment, offset, ALIGN)?) else {
+        let Head::Valid { length, .. } = Head::parse(self.window.get(segment, offset, ALIGN)?)
+        else {
             return self.end().map(Step::End);
         };
         let length = frame_len(length);
         if length > (segment.size - offset) as usize {
             return Err(segment.corrupt(offset, "the record runs past the end of the segment"));
         }
-        let place = Place { sequence: segment.name.sequence, offset };
+        let place = Place {
+            sequence: segment.name.sequence,
+            offset,
+        };
         let Some(frame) = Frame::parse(self.window.get(segment, offset, length)?, place) else {
             return self.end().map(Step::End);
         };
-        let Frame { kind, checksum, chain, durable, body } = frame;
+        let Frame {
+            kind,
+            checksum,
+            chain,
+            durable,
+            body,
+        } = frame;
         let body_len = body.len();
         if durable > offset {
-            return Err(segment.corrupt(offset, "the record claims that it was on disk before it was written"));
+            return Err(segment.corrupt(
+                offset,
+                "the record claims that it was on disk before it was written",
+            ));
         }
-        let body = self.window.get(segment, offset + len32(FRAME_HEADER), body_len)?;
+        let body = self
+            .window
+            .get(segment, offset + len32(FRAME_HEADER), body_len)?;
         let record = Record::decode(kind, body).map_err(|what| segment.corrupt(offset, what))?;
-        let before = chain_before(self.chain, &record).map_err(|what| segment.corrupt(offset, what))?;
+        let before =
+            chain_before(self.chain, &record).map_err(|what| segment.corrupt(offset, what))?;
         if next_chain(before, checksum) != chain {
             return Err(segment.corrupt(offset, "the record does not continue the chain"));
         }
@@ -97,25 +128,47 @@ impl<'a> Scanner<'a> {
         self.chain = Some(chain);
         self.offset += len32(length);
         // The opening records were synced before the segment got its name.
-        let is_opening = matches!(record, Record::State(_)) && self.synced_to == len32(SEGMENT_HEADER);
-        self.synced_to = self.synced_to.max(if is_opening { self.offset } else { durable });
-        Ok(Step::Record(LocatedRecord { span: FrameSpan { offset, length: len32(length) }, record }))
+        let is_opening =
+            matches!(record, Record::State(_)) && self.synced_to == len32(SEGMENT_HEADER);
+        self.synced_to = self
+            .synced_to
+            .max(if is_opening { self.offset } else { durable });
+        Ok(Step::Record(LocatedRecord {
+            span: FrameSpan {
+                offset,
+                length: len32(length),
+            },
+            record,
+        }))
     }
 
     fn end(&mut self) -> Result<End, Error> {
-        let (segment, offset) = (self.segment, self.offset);
+        let segment = self.segment;
+        let offset = self.offset;
         if self.expected != Expected::Any {
             return Err(segment.corrupt(offset, "an opening record is missing or broken"));
         }
         if self.is_zero_from(offset)? {
-            return Ok(End { offset, dirty_end: None });
+            return Ok(End {
+                offset,
+                dirty_end: None,
+            });
         }
         let mut rest = vec![0; (segment.size - offset) as usize];
         read_exact(&*segment.file, offset.into(), &mut rest).context("read", &segment.path)?;
-        let place = Place { sequence: segment.name.sequence, offset };
+        let place = Place {
+            sequence: segment.name.sequence,
+            offset,
+        };
         match judge(&rest, place) {
-            Verdict::Clean => Ok(End { offset, dirty_end: None }),
-            Verdict::Torn { dirty_end } => Ok(End { offset, dirty_end: Some(dirty_end) }),
+            Verdict::Clean => Ok(End {
+                offset,
+                dirty_end: None,
+            }),
+            Verdict::Torn { dirty_end } => Ok(End {
+                offset,
+                dirty_end: Some(dirty_end),
+            }),
             Verdict::Damaged(what) => Err(segment.corrupt(offset, what)),
         }
     }
@@ -123,7 +176,12 @@ impl<'a> Scanner<'a> {
     fn is_zero_from(&mut self, mut offset: Offset) -> Result<bool, Error> {
         while offset < self.segment.size {
             let length = WINDOW.min(self.segment.size - offset);
-            if self.window.get(self.segment, offset, length as usize)?.iter().any(|&byte| byte != 0) {
+            if self
+                .window
+                .get(self.segment, offset, length as usize)?
+                .iter()
+                .any(|&byte| byte != 0)
+            {
                 return Ok(false);
             }
             offset += length;
@@ -135,7 +193,9 @@ impl<'a> Scanner<'a> {
 /// Returns the chain that `record` continues. A crc record contains it.
 fn chain_before(chain: Option<u32>, record: &Record<'_>) -> Result<u32, &'static str> {
     match (chain, record) {
-        (Some(chain), Record::Crc(opening)) if chain != *opening => Err("the segment does not continue the one before"),
+        (Some(chain), Record::Crc(opening)) if chain != *opening => {
+            Err("the segment does not continue the one before")
+        }
         (_, Record::Crc(opening)) => Ok(*opening),
         (Some(chain), _) => Ok(chain),
         (None, _) => Err("the segment does not open with a crc record"),
@@ -159,9 +219,13 @@ impl Expected {
             (Expected::Metadata, Record::Metadata(_)) => Some(Expected::State),
             (Expected::State, Record::Snapshot { .. } | Record::Purge(_)) => Some(Expected::State),
             (Expected::State, Record::State(_)) => Some(Expected::Any),
-            (Expected::Any, Record::Entry { .. } | Record::State(_) | Record::Snapshot { .. } | Record::Purge(_)) => {
-                Some(Expected::Any)
-            }
+            (
+                Expected::Any,
+                Record::Entry { .. }
+                | Record::State(_)
+                | Record::Snapshot { .. }
+                | Record::Purge(_),
+            ) => Some(Expected::Any),
             (Expected::Crc | Expected::Metadata | Expected::State | Expected::Any, _) => None,
         }
     }
@@ -175,14 +239,18 @@ struct Window {
 }
 
 impl Window {
-    /// Returns `length` bytes of `segment` from `offset`. The caller has checked that the segment has them.
+    /// Returns `length` bytes of `segment` from `offset`. The caller has checked that the segment
+    /// has them.
     fn get(&mut self, segment: &Segment, offset: Offset, length: usize) -> Result<&[u8], Error> {
         let end = offset as usize + length;
         if offset < self.start || end > self.start as usize + self.bytes.len() {
-            let wanted = length.max(WINDOW as usize).min((segment.size - offset) as usize);
+            let wanted = length
+                .max(WINDOW as usize)
+                .min((segment.size - offset) as usize);
             self.bytes.resize(wanted, 0);
             self.start = offset;
-            read_exact(&*segment.file, offset.into(), &mut self.bytes).context("read", &segment.path)?;
+            read_exact(&*segment.file, offset.into(), &mut self.bytes)
+                .context("read", &segment.path)?;
         }
         let from = (offset - self.start) as usize;
         Ok(&self.bytes[from..from + length])

@@ -1,7 +1,8 @@
-//! Disk of `sim_fs`: its cache, its durable content, and the part of the difference that survives a power cut.
+//! Disk of `sim_fs`: its cache, its durable content, and the part of the difference that survives a
+//! power cut.
 //!
-//! It guarantees no more than the contract in `fs`: every unsynced version of a sector and every unsynced name survives or not, independently of the
-//! others.
+//! It guarantees no more than the contract in `fs`: every unsynced version of a sector and every
+//! unsynced name survives or not, independently of the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -18,7 +19,8 @@ pub enum SurvivingWrites {
     Everything,
     /// Each change with a chance of one half. The same seed gives the same selection.
     Random(u64),
-    /// The i-th change if bit i is set (changes above 63: not). Sector writes count first, by file and age, then names by age.
+    /// The i-th change if bit i is set (changes above 63: not). Sector writes count first, by file
+    /// and age, then names by age.
     Subset(u64),
 }
 
@@ -31,7 +33,10 @@ pub(crate) struct Coins {
 
 impl Coins {
     pub(crate) fn new(surviving: SurvivingWrites) -> Self {
-        Self { surviving, drawn: 0 }
+        Self {
+            surviving,
+            drawn: 0,
+        }
     }
 
     fn survives(&mut self) -> bool {
@@ -93,7 +98,8 @@ impl Inode {
         }
     }
 
-    /// Simulates a failed sync: the cache keeps the bytes and marks them as clean, but they never reach the disk.
+    /// Simulates a failed sync: the cache keeps the bytes and marks them as clean, but they never
+    /// reach the disk.
     pub(crate) fn fail_sync(&mut self) {
         self.unsynced.clear();
     }
@@ -130,17 +136,26 @@ impl Inode {
 
 #[derive(Debug, Clone)]
 enum NameChange {
-    Bind { path: PathBuf, inode: usize },
-    Unbind { path: PathBuf },
-    Rename { from: PathBuf, to: PathBuf, inode: usize },
+    Bind {
+        path: PathBuf,
+        inode: usize,
+    },
+    Unbind {
+        path: PathBuf,
+    },
+    Rename {
+        from: PathBuf,
+        to: PathBuf,
+        inode: usize,
+    },
 }
 
 impl NameChange {
     fn dir(&self) -> Option<&Path> {
         match self {
-            NameChange::Bind { path, .. } | NameChange::Unbind { path } | NameChange::Rename { to: path, .. } => {
-                path.parent()
-            }
+            NameChange::Bind { path, .. }
+            | NameChange::Unbind { path }
+            | NameChange::Rename { to: path, .. } => path.parent(),
         }
     }
 
@@ -174,16 +189,25 @@ impl Disk {
     pub(crate) fn bind(&mut self, path: &Path) -> usize {
         let inode = self.inodes.len();
         self.inodes.push(Inode::default());
-        self.change(NameChange::Bind { path: path.to_path_buf(), inode });
+        self.change(NameChange::Bind {
+            path: path.to_path_buf(),
+            inode,
+        });
         inode
     }
 
     pub(crate) fn unbind(&mut self, path: &Path) {
-        self.change(NameChange::Unbind { path: path.to_path_buf() });
+        self.change(NameChange::Unbind {
+            path: path.to_path_buf(),
+        });
     }
 
     pub(crate) fn rename(&mut self, from: &Path, to: &Path, inode: usize) {
-        self.change(NameChange::Rename { from: from.to_path_buf(), to: to.to_path_buf(), inode });
+        self.change(NameChange::Rename {
+            from: from.to_path_buf(),
+            to: to.to_path_buf(),
+            inode,
+        });
     }
 
     pub(crate) fn sync_names(&mut self, dir: &Path) {
@@ -197,7 +221,11 @@ impl Disk {
     }
 
     pub(crate) fn unsynced(&self) -> usize {
-        self.inodes.iter().map(|inode| inode.unsynced.len()).sum::<usize>() + self.unsynced_names.len()
+        self.inodes
+            .iter()
+            .map(|inode| inode.unsynced.len())
+            .sum::<usize>()
+            + self.unsynced_names.len()
     }
 
     pub(crate) fn lose_power(&mut self, surviving: SurvivingWrites) {

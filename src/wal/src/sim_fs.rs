@@ -1,7 +1,9 @@
-//! File system in memory for the tests of this crate and for simulations. It fails on demand, and loses unsynced data in a power cut.
+//! File system in memory for the tests of this crate and for simulations. It fails on demand, and
+//! loses unsynced data in a power cut.
 //!
-//! Deterministic: the same calls, faults and seeds give the same bytes. Each call of the `Fs` and `File` ports counts as one, so that
-//! a test can fail the n-th for every n. The disk itself is `sim_disk`.
+//! Deterministic: the same calls, faults and seeds give the same bytes. Each call of the `Fs` and
+//! `File` ports counts as one, so that a test can fail the n-th for every n. The disk itself is
+//! `sim_disk`.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -21,13 +23,15 @@ const ENOSPC: i32 = 28;
 /// Failure of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// Input/output error. A write leaves its first half; a sync loses what it should have saved, though later syncs succeed.
+    /// Input/output error. A write leaves its first half; a sync loses what it should have saved,
+    /// though later syncs succeed.
     Eio,
     /// No space left on the device; otherwise like `Eio`.
     Enospc,
     /// A write writes only its first half, and returns that length. Other calls are not affected.
     ShortWrite,
-    /// The power fails before the call does anything: it and all after it fail until [`SimFs::power_cycle`].
+    /// The power fails before the call does anything: it and all after it fail until
+    /// [`SimFs::power_cycle`].
     PowerCut,
 }
 
@@ -97,7 +101,8 @@ impl SimFs {
         self.machine.lock().plan = None;
     }
 
-    /// Simulates a power cut. `surviving` selects the unsynced changes that survive. All handles and locks end.
+    /// Simulates a power cut. `surviving` selects the unsynced changes that survive. All handles
+    /// and locks end.
     pub fn power_cycle(&self, surviving: SurvivingWrites) {
         let mut machine = self.machine.lock();
         machine.disk.lose_power(surviving);
@@ -119,10 +124,16 @@ impl SimFs {
     #[must_use]
     pub fn fork(&self) -> Self {
         let disk = self.machine.lock().disk.clone();
-        Self { machine: Arc::new(Mutex::new(Machine { disk, ..Machine::default() })) }
+        Self {
+            machine: Arc::new(Mutex::new(Machine {
+                disk,
+                ..Machine::default()
+            })),
+        }
     }
 
-    /// Changes a file in the cache and on the disk, without a call of the ports. An unknown path is ignored.
+    /// Changes a file in the cache and on the disk, without a call of the ports. An unknown path is
+    /// ignored.
     pub fn edit(&self, path: &Path, change: impl Fn(&mut Vec<u8>)) {
         let mut machine = self.machine.lock();
         if let Some(inode) = machine.disk.names.get(path).copied() {
@@ -138,11 +149,15 @@ impl SimFs {
         Some(machine.disk.inodes[inode].cached.to_vec())
     }
 
-    /// Returns all files by name, with their bytes as a reader gets them. If two disks are equal in this, a log reads the same from both.
+    /// Returns all files by name, with their bytes as a reader gets them. If two disks are equal in
+    /// this, a log reads the same from both.
     #[must_use]
     pub fn files(&self) -> Vec<(PathBuf, Arc<Vec<u8>>)> {
         let disk = &self.machine.lock().disk;
-        disk.names.iter().map(|(path, inode)| (path.clone(), Arc::clone(&disk.inodes[*inode].cached))).collect()
+        disk.names
+            .iter()
+            .map(|(path, inode)| (path.clone(), Arc::clone(&disk.inodes[*inode].cached)))
+            .collect()
     }
 }
 
@@ -176,7 +191,11 @@ impl Machine {
     }
 
     fn find(&self, path: &Path) -> io::Result<usize> {
-        self.disk.names.get(path).copied().ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.disk
+            .names
+            .get(path)
+            .copied()
+            .ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 }
 
@@ -191,7 +210,10 @@ impl Fs for SimFs {
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         let mut machine = self.machine.lock();
         machine.enter_whole()?;
-        machine.disk.dirs.extend(dir.ancestors().map(Path::to_path_buf));
+        machine
+            .disk
+            .dirs
+            .extend(dir.ancestors().map(Path::to_path_buf));
         Ok(())
     }
 
@@ -201,23 +223,38 @@ impl Fs for SimFs {
         if !machine.disk.dirs.contains(dir) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let inside = machine.disk.names.keys().filter(|path| path.parent() == Some(dir));
-        Ok(inside.filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect())
+        let inside = machine
+            .disk
+            .names
+            .keys()
+            .filter(|path| path.parent() == Some(dir));
+        Ok(inside
+            .filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned()))
+            .collect())
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let mut machine = self.machine.lock();
         machine.enter_whole()?;
-        // An existing file is replaced instead of emptied. Only another open handle could show the difference.
+        // An existing file is replaced instead of emptied. Only another open handle could show the
+        // difference.
         let inode = machine.disk.bind(path);
-        Ok(Arc::new(SimFile { machine: Arc::clone(&self.machine), inode, boot: machine.boot }))
+        Ok(Arc::new(SimFile {
+            machine: Arc::clone(&self.machine),
+            inode,
+            boot: machine.boot,
+        }))
     }
 
     fn open(&self, path: &Path, _access: Access) -> io::Result<Arc<dyn File>> {
         let mut machine = self.machine.lock();
         machine.enter_whole()?;
         let inode = machine.find(path)?;
-        Ok(Arc::new(SimFile { machine: Arc::clone(&self.machine), inode, boot: machine.boot }))
+        Ok(Arc::new(SimFile {
+            machine: Arc::clone(&self.machine),
+            inode,
+            boot: machine.boot,
+        }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -253,12 +290,19 @@ impl Fs for SimFs {
             return Ok(None);
         }
         let boot = machine.boot;
-        Ok(Some(Box::new(SimLock { machine: Arc::clone(&self.machine), path: path.to_path_buf(), boot })))
+        Ok(Some(Box::new(SimLock {
+            machine: Arc::clone(&self.machine),
+            path: path.to_path_buf(),
+            boot,
+        })))
     }
 }
 
 impl SimFile {
-    fn call<T>(&self, action: impl FnOnce(&mut Inode, Option<Fault>) -> io::Result<T>) -> io::Result<T> {
+    fn call<T>(
+        &self,
+        action: impl FnOnce(&mut Inode, Option<Fault>) -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut machine = self.machine.lock();
         let fault = machine.enter()?;
         if machine.boot != self.boot || fault == Some(Fault::PowerCut) {

@@ -1,20 +1,27 @@
-//! Classifies the bytes after the last valid record of a segment: the end, an interrupted write, or damage.
+//! Classifies the bytes after the last valid record of a segment: the end, an interrupted write, or
+//! damage.
 //!
-//! A group of records is written at once, and is on disk only after its fdatasync. If the machine fails in between, each 512-byte sector of the group
-//! is either as written or still zero. If the process ends within a write, a prefix of it is there. So an interrupted write leaves zeros, never other
-//! bytes, and all of them after the last fdatasync. These are the rules for the first bad frame:
+//! A group of records is written at once, and is on disk only after its fdatasync. If the machine
+//! fails in between, each 512-byte sector of the group is either as written or still zero. If the
+//! process ends within a write, a prefix of it is there. So an interrupted write leaves zeros,
+//! never other bytes, and all of them after the last fdatasync. These are the rules for the first
+//! bad frame:
 //!
 //! 1. Nothing but zeros to the end of the segment: the end.
 //! 2. A zero head: torn if the rest of its sector is zero too (the sector is missing).
 //! 3. An invalid head: torn if nothing follows it (a prefix of it was written).
-//! 4. A whole head with a bad frame: torn if a whole sector of the frame is zero, or if the frame's end and all after it are.
-//! 5. Bytes that look torn are damage if any whole frame after them shows (`durable`) that they had been on disk.
+//! 4. A whole head with a bad frame: torn if a whole sector of the frame is zero, or if the frame's
+//!    end and all after it are.
+//! 5. Bytes that look torn are damage if any whole frame after them shows (`durable`) that they had
+//!    been on disk.
 //! 6. All else is damage.
 //!
-//! **Guarantees.** A crash never makes a log unreadable, and never removes a record that was synced. A flipped bit in a record is refused, with one
-//! exception: if the record contains a whole sector of zeros *and* the segment has no frame of a later group, the record looks like a torn write.
-//! Then recovery removes its group, the last one, and reports this. A flipped bit in the unused space is refused, or set to zero. A segment that is
-//! too short is refused, because a crash cannot shorten it.
+//! **Guarantees.** A crash never makes a log unreadable, and never removes a record that was
+//! synced. A flipped bit in a record is refused, with one exception: if the record contains a whole
+//! sector of zeros *and* the segment has no frame of a later group, the record looks like a torn
+//! write. Then recovery removes its group, the last one, and reports this. A flipped bit in the
+//! unused space is refused, or set to zero. A segment that is too short is refused, because a crash
+//! cannot shorten it.
 
 use crate::format::{ALIGN, Frame, Head, Offset, Place, SECTOR, frame_len};
 
@@ -29,9 +36,12 @@ pub(crate) enum Verdict {
     Damaged(&'static str),
 }
 
-/// Classifies `rest`, the bytes of a segment from `place`, where the first bad frame is, to the end of the file.
+/// Classifies `rest`, the bytes of a segment from `place`, where the first bad frame is, to the end
+/// of the file.
 pub(crate) fn judge(rest: &[u8], place: Place) -> Verdict {
-    let Some(last) = rest.iter().rposition(|&byte| byte != 0) else { return Verdict::Clean };
+    let Some(last) = rest.iter().rposition(|&byte| byte != 0) else {
+        return Verdict::Clean;
+    };
     let dirty = last + 1;
     let head = Head::parse(rest);
     if !looks_torn(rest, place, head, dirty) {
@@ -46,9 +56,13 @@ pub(crate) fn judge(rest: &[u8], place: Place) -> Verdict {
         Head::Valid { length, .. } => frame_len(length),
     };
     if was_durable(rest, place, beyond) {
-        return Verdict::Damaged("a record is missing or broken, although a later one proves that it was on disk");
+        return Verdict::Damaged(
+            "a record is missing or broken, although a later one proves that it was on disk",
+        );
     }
-    Verdict::Torn { dirty_end: place.offset + offset(dirty) }
+    Verdict::Torn {
+        dirty_end: place.offset + offset(dirty),
+    }
 }
 
 fn looks_torn(rest: &[u8], place: Place, head: Head, dirty: usize) -> bool {
@@ -70,10 +84,13 @@ fn looks_torn(rest: &[u8], place: Place, head: Head, dirty: usize) -> bool {
 
 /// Whether a whole frame at or after `from` shows that the bytes at `place` were on disk.
 fn was_durable(rest: &[u8], place: Place, from: usize) -> bool {
-    (from..rest.len().saturating_sub(ALIGN)).step_by(ALIGN).any(|at| {
-        let offset = place.offset + offset(at);
-        Frame::parse(&rest[at..], Place { offset, ..place }).is_some_and(|frame| frame.durable > place.offset)
-    })
+    (from..rest.len().saturating_sub(ALIGN))
+        .step_by(ALIGN)
+        .any(|at| {
+            let offset = place.offset + offset(at);
+            Frame::parse(&rest[at..], Place { offset, ..place })
+                .is_some_and(|frame| frame.durable > place.offset)
+        })
 }
 
 fn is_zero(bytes: &[u8]) -> bool {
@@ -89,13 +106,20 @@ mod tests {
     use super::*;
     use crate::format::{Record, encode};
 
-    const PLACE: Place = Place { sequence: 1, offset: 400 };
+    const PLACE: Place = Place {
+        sequence: 1,
+        offset: 400,
+    };
 
-    /// A frame of 800 bytes at 400, a small one behind it, both written after all below `durable` was on disk, then zeros.
+    /// A frame of 800 bytes at 400, a small one behind it, both written after all below `durable`
+    /// was on disk, then zeros.
     fn rest(durable: Offset) -> Vec<u8> {
         let mut bytes = Vec::new();
         encode(&Record::Metadata(&[7; 779]), PLACE, durable, 0, &mut bytes);
-        let behind = Place { offset: PLACE.offset + 800, ..PLACE };
+        let behind = Place {
+            offset: PLACE.offset + 800,
+            ..PLACE
+        };
         encode(&Record::Metadata(b"x"), behind, durable, 0, &mut bytes);
         bytes.resize(4096 - 400, 0);
         bytes
@@ -111,13 +135,30 @@ mod tests {
     fn each_rule_holds() {
         let torn = |dirty_end| Verdict::Torn { dirty_end };
         assert_eq!(judged(400, 0..3696), Verdict::Clean);
-        assert_eq!(judged(400, 0..112), torn(1224), "the sector of the head is missing");
-        assert!(matches!(judged(400, 0..100), Verdict::Damaged(_)), "zeros, but not a sector of them");
+        assert_eq!(
+            judged(400, 0..112),
+            torn(1224),
+            "the sector of the head is missing"
+        );
+        assert!(
+            matches!(judged(400, 0..100), Verdict::Damaged(_)),
+            "zeros, but not a sector of them"
+        );
         assert_eq!(judged(400, 5..3696), torn(405), "five bytes were written");
-        assert!(matches!(judged(400, 5..8), Verdict::Damaged(_)), "a broken head, and bytes behind it");
-        assert_eq!(judged(400, 112..624), torn(1224), "a sector of the frame is missing");
+        assert!(
+            matches!(judged(400, 5..8), Verdict::Damaged(_)),
+            "a broken head, and bytes behind it"
+        );
+        assert_eq!(
+            judged(400, 112..624),
+            torn(1224),
+            "a sector of the frame is missing"
+        );
         assert_eq!(judged(400, 300..3696), torn(700), "300 bytes were written");
-        assert!(matches!(judged(400, 300..700), Verdict::Damaged(_)), "zeros, but not a sector of them");
+        assert!(
+            matches!(judged(400, 300..700), Verdict::Damaged(_)),
+            "zeros, but not a sector of them"
+        );
         assert!(
             matches!(judged(408, 112..624), Verdict::Damaged(_)),
             "the record behind proves that the sector was there"

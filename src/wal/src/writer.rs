@@ -1,7 +1,9 @@
-//! Thread that writes the log. It takes all queued requests as one group, so groups are larger when the disk is slower.
+//! Thread that writes the log. It takes all queued requests as one group, so groups are larger when
+//! the disk is slower.
 //!
-//! The queue is bounded: a caller that is faster than the disk waits in [`Writer::submit`]. If a callback panics, the thread ends, the fault callback
-//! is called if it was not yet, and all later requests fail with [`Error::Stopped`].
+//! The queue is bounded: a caller that is faster than the disk waits in [`Writer::submit`]. If a
+//! callback panics, the thread ends, the fault callback is called if it was not yet, and all later
+//! requests fail with [`Error::Stopped`].
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +21,8 @@ pub const QUEUE_LENGTH: usize = 4096;
 /// Payload bytes from which on a group takes no further request, so that no sync gets too large.
 pub const GROUP_BYTES: usize = 4 << 20;
 
-/// Handle of the thread that owns a log. When it is dropped, it waits until the thread has finished all queued requests.
+/// Handle of the thread that owns a log. When it is dropped, it waits until the thread has finished
+/// all queued requests.
 #[derive(Debug)]
 pub struct Writer {
     sender: Option<SyncSender<Request>>,
@@ -34,16 +37,24 @@ impl Writer {
     pub fn spawn(log: Log, on_fault: OnFault) -> io::Result<Self> {
         let (sender, receiver) = sync_channel(QUEUE_LENGTH);
         let on_fault = Arc::new(Mutex::new(Some(on_fault)));
-        let guard = PanicGuard { on_fault: Arc::clone(&on_fault) };
+        let guard = PanicGuard {
+            on_fault: Arc::clone(&on_fault),
+        };
         let committer = Committer::new(log, Box::new(move |error| report(&on_fault, error)));
-        let thread = std::thread::Builder::new().name("wal".to_owned()).spawn(move || {
-            let _guard = guard;
-            run(committer, &receiver);
-        })?;
-        Ok(Self { sender: Some(sender), thread: Some(thread) })
+        let thread = std::thread::Builder::new()
+            .name("wal".to_owned())
+            .spawn(move || {
+                let _guard = guard;
+                run(committer, &receiver);
+            })?;
+        Ok(Self {
+            sender: Some(sender),
+            thread: Some(thread),
+        })
     }
 
-    /// Queues a request; blocks while the queue is full. Only the request's callback gets the result, and always does.
+    /// Queues a request; blocks while the queue is full. Only the request's callback gets the
+    /// result, and always does.
     pub fn submit(&self, request: Request) {
         let rejected = match &self.sender {
             Some(sender) => sender.send(request).err().map(|rejected| rejected.0),
@@ -58,7 +69,11 @@ impl Writer {
 impl Drop for Writer {
     fn drop(&mut self) {
         drop(self.sender.take());
-        if let Some(thread) = self.thread.take().filter(|thread| thread.thread().id() != std::thread::current().id()) {
+        if let Some(thread) = self
+            .thread
+            .take()
+            .filter(|thread| thread.thread().id() != std::thread::current().id())
+        {
             // If the thread panicked, the fault callback has reported it.
             let _ = thread.join();
         }

@@ -1,5 +1,5 @@
-//! Counters for metrics. The hub and its streams write them, and every thread may read them. They are exact only while
-//! the hub is idle.
+//! Counters for metrics. The hub and its streams write them, and every thread may read them. They
+//! are exact only while the hub is idle.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,7 +10,8 @@ pub struct Counters {
     pub streams: Gauge,
     /// Watchers that exist now, including compacted ones that were not cancelled yet.
     pub watchers: Gauge,
-    /// Watchers that are catching up now: they began at an old revision, or their client reads too slowly.
+    /// Watchers that are catching up now: they began at an old revision, or their client reads too
+    /// slowly.
     pub behind: Gauge,
     /// Events delivered to streams since the start, once for each watcher.
     pub events: Gauge,

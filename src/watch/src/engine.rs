@@ -1,13 +1,18 @@
-//! State of all watchers, and every change of it. This code has no clock, no task and no wait: the hub calls it.
+//! State of all watchers, and every change of it. This code has no clock, no task and no wait: the
+//! hub calls it.
 //!
-//! - A watcher's `next` is the first revision that its stream has not got yet. It only grows, and events are delivered in its order. So every watcher
-//!   gets each event once, in order, and misses none.
-//! - Live watchers got everything below `recent.next()`. The others are catching up. A watcher becomes live in the same step that delivers the last
-//!   change it missed, so no change falls in between.
-//! - Watchers of one stream do not overtake each other: while one waits for space in the queue, the others wait behind it. So none starves.
-//! - If watchers of a stream wait, then the hub is serving the stream, or the stream will wake the hub when its queue has space, or a scan of the
-//!   history will deliver their events.
-//! - The hub never waits for a reader. It drops events that do not fit into a stream's queue. The watcher stays, and reads them later.
+//! - A watcher's `next` is the first revision that its stream has not got yet. It only grows, and
+//!   events are delivered in its order. So every watcher gets each event once, in order, and misses
+//!   none.
+//! - Live watchers got everything below `recent.next()`. The others are catching up. A watcher
+//!   becomes live in the same step that delivers the last change it missed, so no change falls in
+//!   between.
+//! - Watchers of one stream do not overtake each other: while one waits for space in the queue, the
+//!   others wait behind it. So none starves.
+//! - If watchers of a stream wait, then the hub is serving the stream, or the stream will wake the
+//!   hub when its queue has space, or a scan of the history will deliver their events.
+//! - The hub never waits for a reader. It drops events that do not fit into a stream's queue. The
+//!   watcher stays, and reads them later.
 //! - All watchers but the compacted ones are in the index.
 
 mod catch_up;
@@ -36,13 +41,15 @@ use crate::watcher::{Position, Stream, Watcher};
 /// Maximum number of streams that one turn visits before the next batch.
 const VISITS_PER_TURN: usize = 64;
 
-/// Size of ranges in bytes from which on one turn, or one scan, takes no further ones. The index compares each of them with dozens of others.
+/// Size of ranges in bytes from which on one turn, or one scan, takes no further ones. The index
+/// compares each of them with dozens of others.
 const RANGE_BYTES_MAX: usize = if cfg!(test) { 10_000 } else { 1 << 20 };
 
 /// Maximum number of missed revisions that the hub reads for all live watchers together.
 const MISSED_MAX: i64 = 64 * 1024;
 
-/// Maximum number of times that the hub looks at a watcher to deliver a change at once. Beyond it, the watchers read the change later, in turns.
+/// Maximum number of times that the hub looks at a watcher to deliver a change at once. Beyond it,
+/// the watchers read the change later, in turns.
 const LOOKS_MAX: usize = if cfg!(test) { 16 } else { 1 << 18 };
 
 /// Number of looks after which the hub lets other tasks run before the next change.
@@ -51,7 +58,8 @@ const LOOKS_PER_PAUSE: usize = if cfg!(test) { 64 } else { 1 << 16 };
 /// Number of bytes of a key whose comparison with a range costs as much as a look.
 pub(crate) const BYTES_PER_LOOK: usize = 128;
 
-/// Maximum number of recent events that one turn checks for watchers that are behind. This takes well below a millisecond.
+/// Maximum number of recent events that one turn checks for watchers that are behind. This takes
+/// well below a millisecond.
 const CHECKS_PER_TURN: usize = 16 * 1024;
 
 pub(crate) struct Engine {
@@ -72,7 +80,8 @@ pub(crate) struct Engine {
     missed_max: i64,
     /// Streams that woke the hub and were not visited yet.
     to_visit: VecDeque<Arc<StreamQueue>>,
-    /// Streams with watchers that are behind. Their queues had space for a message at the last check.
+    /// Streams with watchers that are behind. Their queues had space for a message at the last
+    /// check.
     served: ServeQueue,
     /// Watchers that wait for a scan of the history.
     remote: ScanQueue,
@@ -83,7 +92,11 @@ pub(crate) struct Engine {
 }
 
 impl Engine {
-    pub(crate) fn new(history: Arc<dyn History>, counters: Arc<Counters>, waker: Arc<HubWaker>) -> Self {
+    pub(crate) fn new(
+        history: Arc<dyn History>,
+        counters: Arc<Counters>,
+        waker: Arc<HubWaker>,
+    ) -> Self {
         let known = history.revision();
         Self {
             history,
@@ -106,10 +119,11 @@ impl Engine {
         }
     }
 
-    /// Delivers a batch to the live watchers. If earlier changes were missed, the hub reads those of the batch from the history too, see
-    /// [`missing_from`](Self::missing_from).
+    /// Delivers a batch to the live watchers. If earlier changes were missed, the hub reads those
+    /// of the batch from the history too, see [`missing_from`](Self::missing_from).
     ///
-    /// Returns false if a pause is due. The caller then lets other tasks run, and calls again with the same batch.
+    /// Returns false if a pause is due. The caller then lets other tasks run, and calls again with
+    /// the same batch.
     #[must_use]
     pub(crate) fn take_batch(&mut self, batch: &AppliedBatch) -> bool {
         self.known = self.known.max(batch.revision);
@@ -137,7 +151,11 @@ impl Engine {
             }
             self.index.visit(&event.kv.key, |key| {
                 looks += 1 + event.kv.key.len() / BYTES_PER_LOOK;
-                if self.watchers.get(key).is_some_and(|watcher| watcher.receives(event.kind, change.revision)) {
+                if self
+                    .watchers
+                    .get(key)
+                    .is_some_and(|watcher| watcher.receives(event.kind, change.revision))
+                {
                     matches.push((key, place));
                 }
             });
@@ -156,12 +174,22 @@ impl Engine {
     /// Lets all live watchers that may need a change read it later.
     fn postpone(&mut self, change: &Change) {
         let keys = || change.events.iter().map(|event| &event.kv.key);
-        let (Some(first), Some(last)) = (keys().min(), keys().max()) else { return };
-        let overlaps = |range: &KeyRange| range.contains(first) || (range.start() >= first && range.start() <= last);
-        let gets = |watcher: &Watcher| watcher.position == Position::Live && change.revision >= watcher.next;
-        let watchers = self.watchers.iter().filter(|(_, watcher)| gets(watcher) && overlaps(&watcher.range));
-        let postponed: Vec<(Key<Watcher>, Key<Stream>)> =
-            watchers.map(|(key, watcher)| (key, watcher.stream)).collect();
+        let (Some(first), Some(last)) = (keys().min(), keys().max()) else {
+            return;
+        };
+        let overlaps = |range: &KeyRange| {
+            range.contains(first) || (range.start() >= first && range.start() <= last)
+        };
+        let gets = |watcher: &Watcher| {
+            watcher.position == Position::Live && change.revision >= watcher.next
+        };
+        let watchers = self
+            .watchers
+            .iter()
+            .filter(|(_, watcher)| gets(watcher) && overlaps(&watcher.range));
+        let postponed: Vec<(Key<Watcher>, Key<Stream>)> = watchers
+            .map(|(key, watcher)| (key, watcher.stream))
+            .collect();
         self.recent.push(change.clone(), size_of_change(change));
         for (watcher, stream) in postponed {
             self.put(watcher, Position::Behind, change.revision);
@@ -169,13 +197,22 @@ impl Engine {
         }
     }
 
-    /// Delivers a change to a live watcher. If the queue has no space, the watcher is behind from now on. Returns the number of delivered events.
+    /// Delivers a change to a live watcher. If the queue has no space, the watcher is behind from
+    /// now on. Returns the number of delivered events.
     fn deliver(&mut self, key: Key<Watcher>, selection: Selection, bytes: usize) -> u64 {
-        let Some(watcher) = self.watchers.get_mut(key) else { return 0 };
-        let Some(stream) = self.streams.get_mut(watcher.stream) else { return 0 };
-        let (revision, count) = (selection.revision(), selection.len() as u64);
-        // The space for watchers that read the history stays reserved. Otherwise, they would read the same changes again and again.
-        if stream.behind.is_empty() && (stream.reserved == 0 || stream.queue.has_space_beside(stream.reserved)) {
+        let Some(watcher) = self.watchers.get_mut(key) else {
+            return 0;
+        };
+        let Some(stream) = self.streams.get_mut(watcher.stream) else {
+            return 0;
+        };
+        let revision = selection.revision();
+        let count = selection.len() as u64;
+        // The space for watchers that read the history stays reserved. Otherwise, they would read
+        // the same changes again and again.
+        if stream.behind.is_empty()
+            && (stream.reserved == 0 || stream.queue.has_space_beside(stream.reserved))
+        {
             let events = WatchEvents {
                 id: watcher.id,
                 revision,
@@ -207,7 +244,9 @@ impl Engine {
         self.to_visit.extend(self.waker.take_streams());
         self.indexed_bytes = 0;
         for _ in 0..VISITS_PER_TURN {
-            let Some(queue) = self.to_visit.pop_front() else { break };
+            let Some(queue) = self.to_visit.pop_front() else {
+                break;
+            };
             self.visit(&queue);
             if self.indexed_bytes >= RANGE_BYTES_MAX {
                 break;
@@ -228,9 +267,15 @@ impl Engine {
         for watcher in self.watchers.values_mut() {
             let was_quiet = mem::replace(&mut watcher.is_quiet, true);
             if watcher.progress_notify && was_quiet && is_synced(watcher, revision) {
-                let message = WatchMessage::Progress { id: Some(watcher.id), revision };
+                let message = WatchMessage::Progress {
+                    id: Some(watcher.id),
+                    revision,
+                };
                 // If the queue is full, its client has other messages to read first.
-                _ = self.streams.get(watcher.stream).is_some_and(|stream| stream.queue.push(message, 0));
+                _ = self
+                    .streams
+                    .get(watcher.stream)
+                    .is_some_and(|stream| stream.queue.push(message, 0));
             }
         }
     }
@@ -245,16 +290,22 @@ impl Engine {
         self.revision().max(self.history.revision())
     }
 
-    /// Changes the position and the next revision of a watcher, and moves it between the sets that depend on them.
+    /// Changes the position and the next revision of a watcher, and moves it between the sets that
+    /// depend on them.
     fn put(&mut self, key: Key<Watcher>, position: Position, next: Revision) {
-        let Some(watcher) = self.watchers.get_mut(key) else { return };
-        let Some(stream) = self.streams.get_mut(watcher.stream) else { return };
+        let Some(watcher) = self.watchers.get_mut(key) else {
+            return;
+        };
+        let Some(stream) = self.streams.get_mut(watcher.stream) else {
+            return;
+        };
         match watcher.position {
             Position::Live => stream.live -= 1,
             Position::Compacted => {}
             Position::Behind => _ = stream.behind.remove(&(watcher.next, key)),
             Position::Remote => {
-                self.remote.remove(stream.reader.as_ref(), (watcher.next, key));
+                self.remote
+                    .remove(stream.reader.as_ref(), (watcher.next, key));
                 stream.reserved -= 1;
             }
             Position::Scanned => stream.reserved -= 1,
@@ -283,7 +334,11 @@ impl Engine {
 
     /// Updates a watcher that got everything below `next`: it becomes live, or stays behind.
     fn place(&mut self, key: Key<Watcher>, next: Revision) {
-        let position = if next >= self.recent.next() { Position::Live } else { Position::Behind };
+        let position = if next >= self.recent.next() {
+            Position::Live
+        } else {
+            Position::Behind
+        };
         self.put(key, position, next);
     }
 }

@@ -19,8 +19,9 @@ pub struct HubHandle {
 }
 
 impl HubHandle {
-    /// Passes a batch to all watchers. Batches must come in log order, each only after the history has it. This never waits: if the hub's queue is
-    /// full, the hub reads the changes from the history.
+    /// Passes a batch to all watchers. Batches must come in log order, each only after the history
+    /// has it. This never waits: if the hub's queue is full, the hub reads the changes from the
+    /// history.
     pub fn publish(&self, batch: Arc<AppliedBatch>) {
         if batch.changes.is_empty() {
             return;
@@ -30,13 +31,14 @@ impl HubHandle {
         }
     }
 
-    /// Reports that a newer history has replaced the old one, for example by an installed snapshot. Every watcher continues from its revision, or
-    /// gets the error that this was compacted.
+    /// Reports that a newer history has replaced the old one, for example by an installed snapshot.
+    /// Every watcher continues from its revision, or gets the error that this was compacted.
     pub fn reset(&self) {
         self.waker.wake_for_missed();
     }
 
-    /// Opens a stream without watchers. Its queue takes `capacity` messages, at least one. If the hub has stopped, the stream ends at once.
+    /// Opens a stream without watchers. Its queue takes `capacity` messages, at least one. If the
+    /// hub has stopped, the stream ends at once.
     #[must_use]
     pub fn open_stream(&self, capacity: usize) -> WatchStream {
         let queue = StreamQueue::new(capacity, Arc::clone(&self.waker));

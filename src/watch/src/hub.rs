@@ -1,4 +1,5 @@
-//! Task that owns all watchers. It waits for batches, streams, reads of the history and the clock, and handles them in turn.
+//! Task that owns all watchers. It waits for batches, streams, reads of the history and the clock,
+//! and handles them in turn.
 
 use std::panic;
 use std::sync::Arc;
@@ -57,22 +58,48 @@ enum Read {
 }
 
 impl Hub {
-    /// Creates a hub that delivers the changes after the present revision of `history`. Watchers that request progress get it once in each
-    /// `progress_interval`, which is at least 100 ms.
+    /// Creates a hub that delivers the changes after the present revision of `history`. Watchers
+    /// that request progress get it once in each `progress_interval`, which is at least 100 ms.
     #[must_use]
-    pub fn new(history: impl History, progress_interval: Duration, reads: Reads) -> (HubHandle, Self) {
+    pub fn new(
+        history: impl History,
+        progress_interval: Duration,
+        reads: Reads,
+    ) -> (HubHandle, Self) {
         let history: Arc<dyn History> = Arc::new(history);
         let (sender, batches) = mpsc::channel(BATCHES_MAX);
-        let (counters, waker) = (Arc::<Counters>::default(), Arc::<HubWaker>::default());
-        let engine = Engine::new(Arc::clone(&history), Arc::clone(&counters), Arc::clone(&waker));
-        let handle = HubHandle { batches: sender, waker: Arc::clone(&waker), counters };
+        let counters = Arc::<Counters>::default();
+        let waker = Arc::<HubWaker>::default();
+        let engine = Engine::new(
+            Arc::clone(&history),
+            Arc::clone(&counters),
+            Arc::clone(&waker),
+        );
+        let handle = HubHandle {
+            batches: sender,
+            waker: Arc::clone(&waker),
+            counters,
+        };
         let progress_interval = progress_interval.max(PROGRESS_INTERVAL_MIN);
         let reading = JoinSet::new();
-        (handle, Self { engine, history, batches, waker, progress_interval, reads, reading, is_reading_missed: false })
+        (
+            handle,
+            Self {
+                engine,
+                history,
+                batches,
+                waker,
+                progress_interval,
+                reads,
+                reading,
+                is_reading_missed: false,
+            },
+        )
     }
 
-    /// Runs until `stop` changes or all handles are dropped. Then each stream ends after its last message, also if this future is dropped. If this
-    /// returns earlier, the history is broken, and the hub has logged the error: the member cannot continue.
+    /// Runs until `stop` changes or all handles are dropped. Then each stream ends after its last
+    /// message, also if this future is dropped. If this returns earlier, the history is broken, and
+    /// the hub has logged the error: the member cannot continue.
     ///
     /// # Panics
     ///
@@ -116,8 +143,8 @@ impl Hub {
         }
     }
 
-    /// Delivers a batch. A large one takes so long that the other tasks of this thread go to another one meanwhile. Returns false if
-    /// the rest of the batch follows after a pause.
+    /// Delivers a batch. A large one takes so long that the other tasks of this thread go to
+    /// another one meanwhile. Returns false if the rest of the batch follows after a pause.
     fn take_batch(&mut self, batch: &AppliedBatch) -> bool {
         let events: usize = batch.changes.iter().map(|change| change.events.len()).sum();
         if events > EVENTS_AT_ONCE && self.reads == Reads::OnThreads {
@@ -127,14 +154,16 @@ impl Hub {
         }
     }
 
-    /// Checks for missed changes, but only when no batch waits: a batch costs less than a read from the history.
+    /// Checks for missed changes, but only when no batch waits: a batch costs less than a read from
+    /// the history.
     fn look_for_missed(&mut self) {
         if self.batches.is_empty() && self.waker.take_missed() {
             self.engine.look_for_missed();
         }
     }
 
-    /// Starts the next reads. Missed changes wait for no scan, because all live watchers wait for them.
+    /// Starts the next reads. Missed changes wait for no scan, because all live watchers wait for
+    /// them.
     fn start_reading(&mut self) {
         if !self.is_reading_missed
             && let Some(from) = self.engine.next_missing()
@@ -156,7 +185,10 @@ impl Hub {
         };
     }
 
-    fn take_read(&mut self, read: Result<Result<Read, HistoryError>, JoinError>) -> Result<(), HistoryError> {
+    fn take_read(
+        &mut self,
+        read: Result<Result<Read, HistoryError>, JoinError>,
+    ) -> Result<(), HistoryError> {
         match read {
             Ok(Ok(Read::Missed(missed))) => {
                 self.is_reading_missed = false;

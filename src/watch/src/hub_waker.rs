@@ -1,7 +1,8 @@
 //! Wakes the hub. The caller never waits.
 //!
-//! A stream that needs the hub puts itself on a list: it has requests, its queue has space again, or it was dropped. Each
-//! stream is on the list at most once. So the number of streams bounds the list, and a call cannot fail.
+//! A stream that needs the hub puts itself on a list: it has requests, its queue has space again,
+//! or it was dropped. Each stream is on the list at most once. So the number of streams bounds the
+//! list, and a call cannot fail.
 
 use std::mem;
 use std::sync::Arc;
@@ -27,7 +28,8 @@ struct StreamList {
 }
 
 impl HubWaker {
-    /// Wakes the hub for this stream. Only the stream itself calls this, and ensures that it is listed once.
+    /// Wakes the hub for this stream. Only the stream itself calls this, and ensures that it is
+    /// listed once.
     pub(crate) fn wake_for_stream(&self, stream: Arc<StreamQueue>) {
         let mut list = self.list.lock();
         if list.has_hub_ended {

@@ -1,9 +1,11 @@
 //! Index of keys and ranges. It finds all values whose range contains a key.
 //!
-//! Single keys are in a hash map. Ranges are in a treap, a search tree that random priorities keep balanced. It is ordered by (start, end). Each node
-//! stores which node of its subtree ends last, so a lookup skips subtrees that end before the key. Equal ranges share a node. Insertion and removal
-//! cost O(log n), and a lookup O(log n + results), in all but contrived cases. A treap is the smallest balanced tree that can store such a mark. All
-//! nodes are in one vector and refer to each other by index, so there is no unsafe code and little to allocate.
+//! Single keys are in a hash map. Ranges are in a treap, a search tree that random priorities keep
+//! balanced. It is ordered by (start, end). Each node stores which node of its subtree ends last,
+//! so a lookup skips subtrees that end before the key. Equal ranges share a node. Insertion and
+//! removal cost O(log n), and a lookup O(log n + results), in all but contrived cases. A treap is
+//! the smallest balanced tree that can store such a mark. All nodes are in one vector and refer to
+//! each other by index, so there is no unsafe code and little to allocate.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
@@ -61,7 +63,10 @@ impl<V: Copy + Ord> IntervalIndex<V> {
     pub(crate) fn insert(&mut self, range: &KeyRange, value: V) {
         let (start, end) = match range {
             KeyRange::Single(key) => {
-                self.singles.entry(key.clone()).and_modify(|values| values.insert(value)).or_insert(Values::One(value));
+                self.singles
+                    .entry(key.clone())
+                    .and_modify(|values| values.insert(value))
+                    .or_insert(Values::One(value));
                 return;
             }
             KeyRange::From(start) => (start, None),
@@ -81,7 +86,11 @@ impl<V: Copy + Ord> IntervalIndex<V> {
     pub(crate) fn remove(&mut self, range: &KeyRange, value: V) {
         let (start, end) = match range {
             KeyRange::Single(key) => {
-                if self.singles.get_mut(key).is_some_and(|values| values.remove(value)) {
+                if self
+                    .singles
+                    .get_mut(key)
+                    .is_some_and(|values| values.remove(value))
+                {
                     self.singles.remove(key);
                 }
                 return;
@@ -89,7 +98,9 @@ impl<V: Copy + Ord> IntervalIndex<V> {
             KeyRange::From(start) => (start, None),
             KeyRange::Span { start, end } => (start, Some(end)),
         };
-        let Some(node) = self.find(start, end) else { return };
+        let Some(node) = self.find(start, end) else {
+            return;
+        };
         if self.nodes[node as usize].values.remove(value) {
             self.root = self.detach(self.root, node);
             self.nodes[node as usize].start = Bytes::new();
@@ -98,7 +109,8 @@ impl<V: Copy + Ord> IntervalIndex<V> {
         }
     }
 
-    /// Calls `found` for every value whose range holds `key`. The order does not depend on the random shape of the tree.
+    /// Calls `found` for every value whose range holds `key`. The order does not depend on the
+    /// random shape of the tree.
     pub(crate) fn visit(&self, key: &[u8], mut found: impl FnMut(V)) {
         if let Some(values) = self.singles.get(key) {
             values.visit(&mut found);
@@ -107,7 +119,9 @@ impl<V: Copy + Ord> IntervalIndex<V> {
     }
 
     fn visit_ranges(&self, root: u32, key: &[u8], found: &mut impl FnMut(V)) {
-        let Some(node) = self.nodes.get(root as usize) else { return };
+        let Some(node) = self.nodes.get(root as usize) else {
+            return;
+        };
         if !ends_after(self.nodes[node.farthest as usize].end.as_ref(), key) {
             return;
         }
@@ -136,8 +150,19 @@ impl<V: Copy + Ord> IntervalIndex<V> {
 
     fn new_node(&mut self, start: Bytes, end: Option<Bytes>, value: V) -> u32 {
         let priority = self.next_priority();
-        let node = Node { start, end, values: Values::One(value), left: NIL, right: NIL, priority, farthest: NIL };
-        let place = self.vacant.pop().unwrap_or_else(|| u32::try_from(self.nodes.len()).unwrap_or(NIL));
+        let node = Node {
+            start,
+            end,
+            values: Values::One(value),
+            left: NIL,
+            right: NIL,
+            priority,
+            farthest: NIL,
+        };
+        let place = self
+            .vacant
+            .pop()
+            .unwrap_or_else(|| u32::try_from(self.nodes.len()).unwrap_or(NIL));
         assert!(place != NIL, "memory ends before four billion ranges");
         if place as usize == self.nodes.len() {
             self.nodes.push(node);
@@ -153,7 +178,8 @@ impl<V: Copy + Ord> IntervalIndex<V> {
         (self.random.hash_one(self.drawn) >> 32) as u32
     }
 
-    /// Splits a subtree into the nodes before `pivot` and those after it. `pivot` is not part of the subtree.
+    /// Splits a subtree into the nodes before `pivot` and those after it. `pivot` is not part of
+    /// the subtree.
     fn split(&mut self, root: u32, pivot: u32) -> (u32, u32) {
         if root == NIL {
             return (NIL, NIL);
@@ -177,7 +203,8 @@ impl<V: Copy + Ord> IntervalIndex<V> {
             return if before == NIL { after } else { before };
         }
         if self.nodes[before as usize].priority >= self.nodes[after as usize].priority {
-            self.nodes[before as usize].right = self.merge(self.nodes[before as usize].right, after);
+            self.nodes[before as usize].right =
+                self.merge(self.nodes[before as usize].right, after);
             self.mark(before);
             before
         } else {
@@ -189,7 +216,8 @@ impl<V: Copy + Ord> IntervalIndex<V> {
 
     /// Removes `node` from the subtree, and returns the new root.
     fn detach(&mut self, root: u32, node: u32) -> u32 {
-        let (left, right) = (self.nodes[root as usize].left, self.nodes[root as usize].right);
+        let left = self.nodes[root as usize].left;
+        let right = self.nodes[root as usize].right;
         match self.compare_nodes(node, root) {
             Ordering::Equal => return self.merge(left, right),
             Ordering::Less => self.nodes[root as usize].left = self.detach(left, node),
@@ -204,8 +232,11 @@ impl<V: Copy + Ord> IntervalIndex<V> {
         let node = &self.nodes[root as usize];
         let mut farthest = root;
         for child in [node.left, node.right] {
-            let Some(child) = self.nodes.get(child as usize) else { continue };
-            let (candidate, best) = (&self.nodes[child.farthest as usize], &self.nodes[farthest as usize]);
+            let Some(child) = self.nodes.get(child as usize) else {
+                continue;
+            };
+            let candidate = &self.nodes[child.farthest as usize];
+            let best = &self.nodes[farthest as usize];
             if compare_ends(candidate.end.as_ref(), best.end.as_ref()) == Ordering::Greater {
                 farthest = child.farthest;
             }
@@ -214,7 +245,8 @@ impl<V: Copy + Ord> IntervalIndex<V> {
     }
 
     fn compare_nodes(&self, a: u32, b: u32) -> Ordering {
-        let (a, b) = (&self.nodes[a as usize], &self.nodes[b as usize]);
+        let a = &self.nodes[a as usize];
+        let b = &self.nodes[b as usize];
         compare((&a.start, a.end.as_ref()), (&b.start, b.end.as_ref()))
     }
 }

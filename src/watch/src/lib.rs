@@ -1,16 +1,18 @@
 //! Watchers: they send the changes of a range of keys to clients.
 //!
-//! The [`Hub`] is one task that owns all watchers. [`HubHandle::publish`] passes applied batches to it, and never
-//! waits. Each client reads messages from a [`WatchStream`], one bounded queue for all its watchers.
+//! The [`Hub`] is one task that owns all watchers. [`HubHandle::publish`] passes applied batches to
+//! it, and never waits. Each client reads messages from a [`WatchStream`], one bounded queue for
+//! all its watchers.
 //!
-//! Guarantees for every watcher: events come in the order of their revisions, each once, and none is missing after the
-//! start. One message has all events of one revision that match the watcher. After a [`WatchMessage::Progress`], no
-//! older event follows. A watcher from an old revision catches up at once, without a timer. A slow reader delays no
-//! other one, and costs a bounded amount of memory: its watchers read missed events from the history when the queue has
-//! space, or get the error that these were compacted.
+//! Guarantees for every watcher: events come in the order of their revisions, each once, and none
+//! is missing after the start. One message has all events of one revision that match the watcher.
+//! After a [`WatchMessage::Progress`], no older event follows. A watcher from an old revision
+//! catches up at once, without a timer. A slow reader delays no other one, and costs a bounded
+//! amount of memory: its watchers read missed events from the history when the queue has space, or
+//! get the error that these were compacted.
 //!
-//! The caller stores the history ([`History`] is the port to it), checks permissions, and encodes messages for the
-//! wire. It may also split them ([`WatchEvents::iter`] returns single events).
+//! The caller stores the history ([`History`] is the port to it), checks permissions, and encodes
+//! messages for the wire. It may also split them ([`WatchEvents::iter`] returns single events).
 
 mod counters;
 mod engine;

@@ -6,7 +6,8 @@ use model::Event;
 
 use crate::message::Selection;
 
-/// Pairs of a receiver and the index of an event in its change. The hub keeps this list between changes, to reuse its memory.
+/// Pairs of a receiver and the index of an event in its change. The hub keeps this list between
+/// changes, to reuse its memory.
 pub(crate) type Matches<K> = Vec<(K, u32)>;
 
 /// One selection of `events` for each receiver.

@@ -1,7 +1,8 @@
 //! Messages of the hub to a stream.
 //!
-//! Messages share events and never copy them: a message refers to those events of a change that match its watcher. All
-//! matching events of one revision are in one message. If the watcher was behind, a message may have several revisions.
+//! Messages share events and never copy them: a message refers to those events of a change that
+//! match its watcher. All matching events of one revision are in one message. If the watcher was
+//! behind, a message may have several revisions.
 
 use std::ops::Range;
 use std::slice;
@@ -45,8 +46,9 @@ pub enum WatchMessage {
         /// Revision of the store.
         revision: Revision,
     },
-    /// The next events of the watcher were compacted. Only the answer to a cancel may still follow with its id, which
-    /// stays in use until then (etcd's quirk). etcd answers with a header of revision 0.
+    /// The next events of the watcher were compacted. Only the answer to a cancel may still follow
+    /// with its id, which stays in use until then (etcd's quirk). etcd answers with a header of
+    /// revision 0.
     Compacted {
         /// The watcher.
         id: i64,
@@ -76,7 +78,8 @@ pub struct WatchEvents {
     pub id: i64,
     /// Revision for the header: that of the events, or that of the store if the watcher was behind.
     pub revision: Revision,
-    /// Whether the watcher requested [`Event::previous`]. If not, leave it out of the answer, even if it is present.
+    /// Whether the watcher requested [`Event::previous`]. If not, leave it out of the answer, even
+    /// if it is present.
     pub prev_kv: bool,
     pub(crate) selections: Selections,
     /// The memory of events from the history.
@@ -128,7 +131,8 @@ pub struct Selection {
     picked: Option<Box<[Range<u32>]>>,
 }
 
-/// Indexes of events, as ascending ranges. A delete of many keys matches most watchers in one range.
+/// Indexes of events, as ascending ranges. A delete of many keys matches most watchers in one
+/// range.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Places(Vec<Range<u32>>);
 
@@ -160,7 +164,10 @@ impl Selection {
         let picked = places.0;
         let first = picked.first()?;
         let is_all = first.len() == events.len();
-        Some(Self { events: Arc::clone(events), picked: (!is_all).then(|| picked.into()) })
+        Some(Self {
+            events: Arc::clone(events),
+            picked: (!is_all).then(|| picked.into()),
+        })
     }
 
     /// The revision of all its events.
@@ -173,7 +180,9 @@ impl Selection {
     #[must_use]
     #[expect(clippy::len_without_is_empty, reason = "it is never empty")]
     pub fn len(&self) -> usize {
-        self.picked.as_ref().map_or(self.events.len(), |picked| picked.iter().map(ExactSizeIterator::len).sum())
+        self.picked.as_ref().map_or(self.events.len(), |picked| {
+            picked.iter().map(ExactSizeIterator::len).sum()
+        })
     }
 
     /// The events in the order of the operations.
@@ -182,6 +191,10 @@ impl Selection {
             None => (&self.events[..], &[][..]),
             Some(picked) => (&[][..], &picked[..]),
         };
-        all.iter().chain(picked.iter().flat_map(|run| &self.events[run.start as usize..run.end as usize]))
+        all.iter().chain(
+            picked
+                .iter()
+                .flat_map(|run| &self.events[run.start as usize..run.end as usize]),
+        )
     }
 }

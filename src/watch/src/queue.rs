@@ -1,10 +1,13 @@
-//! The queues between a stream and the hub: requests in one direction, messages in the other, both bounded.
+//! The queues between a stream and the hub: requests in one direction, messages in the other, both
+//! bounded.
 //!
-//! - The hub never waits: the queue accepts or refuses a message at once. After a refusal, the stream wakes the hub as soon as half of the space is
-//!   free.
-//! - Only the hub adds messages, and it takes a request only when the queue has space for the answer. So if a client does not read, the hub need not
-//!   store answers for it: the client's requests wait, and then the task that sends them.
-//! - There is one lock. It is held for a few instructions, never across a wait, and never together with another lock.
+//! - The hub never waits: the queue accepts or refuses a message at once. After a refusal, the
+//!   stream wakes the hub as soon as half of the space is free.
+//! - Only the hub adds messages, and it takes a request only when the queue has space for the
+//!   answer. So if a client does not read, the hub need not store answers for it: the client's
+//!   requests wait, and then the task that sends them.
+//! - There is one lock. It is held for a few instructions, never across a wait, and never together
+//!   with another lock.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -24,8 +27,9 @@ use crate::watcher::Stream;
 /// Maximum number of requests of one stream that wait for the hub.
 pub(crate) const REQUESTS_MAX: usize = 16;
 
-/// Size of the waiting events of one stream in bytes, from which on the queue accepts no message, however few it has. Streams share events in memory,
-/// so streams that are equally slow need this memory once.
+/// Size of the waiting events of one stream in bytes, from which on the queue accepts no message,
+/// however few it has. Streams share events in memory, so streams that are equally slow need this
+/// memory once.
 const BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug)]
@@ -97,7 +101,8 @@ impl StreamQueue {
         }
     }
 
-    /// Sends a request to the hub, and waits while too many others wait. Has no effect after the hub has ended.
+    /// Sends a request to the hub, and waits while too many others wait. Has no effect after the
+    /// hub has ended.
     pub(crate) async fn request(self: &Arc<Self>, request: Request) {
         self.wait_for_turn(request).await;
         self.wake_hub();
@@ -139,8 +144,12 @@ impl StreamQueue {
             let mut state = self.state.lock();
             let Queued { message, bytes } = state.messages.pop_front()?;
             state.bytes -= bytes;
-            let is_half_free = state.messages.len() <= self.capacity / 2 && state.bytes <= BYTES_MAX / 2;
-            (message, is_half_free && mem::take(&mut state.is_space_needed))
+            let is_half_free =
+                state.messages.len() <= self.capacity / 2 && state.bytes <= BYTES_MAX / 2;
+            (
+                message,
+                is_half_free && mem::take(&mut state.is_space_needed),
+            )
         };
         if has_space_again {
             self.wake_hub();
@@ -175,7 +184,8 @@ impl ScanningStream for StreamQueue {
 
 /// Methods for the hub.
 impl StreamQueue {
-    /// Notes that the hub took the stream from its list. From now on, the stream may wake the hub again.
+    /// Notes that the hub took the stream from its list. From now on, the stream may wake the hub
+    /// again.
     pub(crate) fn mark_unlisted(&self) {
         self.state.lock().is_listed = false;
     }
@@ -200,7 +210,8 @@ impl StreamQueue {
         request.map_or(NextRequest::Nothing, NextRequest::Request)
     }
 
-    /// Adds a message whose events take `bytes` bytes of memory. Returns false if there is no space. Then the stream will wake the hub when there is.
+    /// Adds a message whose events take `bytes` bytes of memory. Returns false if there is no
+    /// space. Then the stream will wake the hub when there is.
     pub(crate) fn push(&self, message: WatchMessage, bytes: usize) -> bool {
         {
             let mut state = self.state.lock();
@@ -218,7 +229,8 @@ impl StreamQueue {
         true
     }
 
-    /// Whether the queue has space for one message beside `reserved` others. If not, the stream will wake the hub when it has.
+    /// Whether the queue has space for one message beside `reserved` others. If not, the stream
+    /// will wake the hub when it has.
     pub(crate) fn has_space_beside(&self, reserved: usize) -> bool {
         let mut state = self.state.lock();
         let has_space = self.free(&state) > reserved;
@@ -227,10 +239,15 @@ impl StreamQueue {
     }
 
     fn free(&self, state: &State) -> usize {
-        if state.bytes >= BYTES_MAX { 0 } else { self.capacity.saturating_sub(state.messages.len()) }
+        if state.bytes >= BYTES_MAX {
+            0
+        } else {
+            self.capacity.saturating_sub(state.messages.len())
+        }
     }
 
-    /// Ends the stream after the hub has ended. The client can still read the queued messages, and no others follow.
+    /// Ends the stream after the hub has ended. The client can still read the queued messages, and
+    /// no others follow.
     pub(crate) fn end(&self) {
         self.state.lock().is_ended = true;
         self.has_message.notify_one();

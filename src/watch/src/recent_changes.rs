@@ -1,5 +1,6 @@
-//! The latest changes, in memory. A watcher that is only a little behind needs no read from the history. For example, every contender for a lock
-//! creates a watcher from a revision that it has just read, or a stream was full for a moment.
+//! The latest changes, in memory. A watcher that is only a little behind needs no read from the
+//! history. For example, every contender for a lock creates a watcher from a revision that it has
+//! just read, or a stream was full for a moment.
 
 use std::collections::VecDeque;
 
@@ -11,7 +12,8 @@ pub(crate) const CHANGES_MAX: usize = 1024;
 /// Maximum size of all changes in bytes, by [`size_of_change`].
 const BYTES_MAX: usize = 4 << 20;
 
-/// The changes of the revisions from [`start`](Self::start) to just below [`next`](Self::next), without a gap.
+/// The changes of the revisions from [`start`](Self::start) to just below [`next`](Self::next),
+/// without a gap.
 pub(crate) struct RecentChanges {
     kept: VecDeque<RecentChange>,
     bytes: usize,
@@ -27,7 +29,12 @@ pub(crate) struct RecentChange {
 impl RecentChanges {
     /// Creates an empty list. Its first change will be that of revision `next`.
     pub(crate) fn new(next: Revision, changes_max: usize) -> Self {
-        Self { kept: VecDeque::new(), bytes: 0, next, changes_max }
+        Self {
+            kept: VecDeque::new(),
+            bytes: 0,
+            next,
+            changes_max,
+        }
     }
 
     /// Removes all changes. The next change will be that of revision `next`.
@@ -37,7 +44,9 @@ impl RecentChanges {
 
     /// Revision of the first change kept; `next` if there is none.
     pub(crate) fn start(&self) -> Revision {
-        self.kept.front().map_or(self.next, |kept| kept.change.revision)
+        self.kept
+            .front()
+            .map_or(self.next, |kept| kept.change.revision)
     }
 
     /// Revision of the next change to come.
@@ -47,17 +56,25 @@ impl RecentChanges {
 
     /// Adds the next change, and removes the oldest ones that no longer fit.
     pub(crate) fn push(&mut self, change: Change, bytes: usize) {
-        assert!(change.revision == self.next, "change {} instead of {}", change.revision, self.next);
+        assert!(
+            change.revision == self.next,
+            "change {} instead of {}",
+            change.revision,
+            self.next
+        );
         self.next = change.revision.next();
         self.bytes += bytes;
         self.kept.push_back(RecentChange { change, bytes });
         while self.kept.len() > self.changes_max || self.bytes > BYTES_MAX {
-            let Some(oldest) = self.kept.pop_front() else { break };
+            let Some(oldest) = self.kept.pop_front() else {
+                break;
+            };
             self.bytes -= oldest.bytes;
         }
     }
 
-    /// Returns the changes from revision `from` on. `from` must not be below [`start`](Self::start).
+    /// Returns the changes from revision `from` on. `from` must not be below
+    /// [`start`](Self::start).
     pub(crate) fn since(&self, from: Revision) -> impl Iterator<Item = &RecentChange> {
         let skipped = usize::try_from(from.get() - self.start().get()).unwrap_or(0);
         self.kept.range(skipped.min(self.kept.len())..)
@@ -67,7 +84,9 @@ impl RecentChanges {
 /// Approximate memory of a change: keys, values and overhead.
 pub(crate) fn size_of_change(change: &Change) -> usize {
     let version = |kv: &KeyValue| kv.key.len() + kv.value.len();
-    let event = |event: &Event| size_of::<Event>() + version(&event.kv) + event.previous.as_ref().map_or(0, version);
+    let event = |event: &Event| {
+        size_of::<Event>() + version(&event.kv) + event.previous.as_ref().map_or(0, version)
+    };
     change.events.iter().map(event).sum()
 }
 
@@ -82,9 +101,23 @@ mod tests {
 
     fn change(revision: i64, value_bytes: usize) -> Change {
         let revision = Revision::new(revision);
-        let kv = KeyValue { mod_revision: revision, value: vec![0; value_bytes].into(), ..KeyValue::default() };
-        let kv = KeyValue { key: Bytes::from_static(b"k"), ..kv };
-        Change { revision, events: Arc::new([Event { kind: EventKind::Put, kv, previous: None }]) }
+        let kv = KeyValue {
+            mod_revision: revision,
+            value: vec![0; value_bytes].into(),
+            ..KeyValue::default()
+        };
+        let kv = KeyValue {
+            key: Bytes::from_static(b"k"),
+            ..kv
+        };
+        Change {
+            revision,
+            events: Arc::new([Event {
+                kind: EventKind::Put,
+                kv,
+                previous: None,
+            }]),
+        }
     }
 
     fn push(recent: &mut RecentChanges, change: Change) {
@@ -95,18 +128,44 @@ mod tests {
     #[test]
     fn keeps_the_latest_by_count_and_by_bytes() {
         let mut recent = RecentChanges::new(Revision::new(2), 1024);
-        assert_eq!((recent.start().get(), recent.next().get(), recent.since(Revision::new(2)).count()), (2, 2, 0));
+        assert_eq!(
+            (
+                recent.start().get(),
+                recent.next().get(),
+                recent.since(Revision::new(2)).count()
+            ),
+            (2, 2, 0)
+        );
         for revision in 2..2 + 2 * 1024 {
             push(&mut recent, change(revision, 1));
         }
-        assert_eq!((recent.start().get(), recent.next().get()), (2 + 1024, 2 + 2 * 1024));
-        assert_eq!(recent.since(Revision::new(2048)).next().map(|kept| kept.change.revision.get()), Some(2048));
+        assert_eq!(
+            (recent.start().get(), recent.next().get()),
+            (2 + 1024, 2 + 2 * 1024)
+        );
+        assert_eq!(
+            recent
+                .since(Revision::new(2048))
+                .next()
+                .map(|kept| kept.change.revision.get()),
+            Some(2048)
+        );
         assert_eq!(recent.since(recent.next()).count(), 0);
 
         push(&mut recent, change(2050, BYTES_MAX / 2));
         push(&mut recent, change(2051, BYTES_MAX / 2 + 1));
-        assert_eq!((recent.start().get(), recent.since(Revision::new(2051)).count()), (2051, 1));
+        assert_eq!(
+            (
+                recent.start().get(),
+                recent.since(Revision::new(2051)).count()
+            ),
+            (2051, 1)
+        );
         push(&mut recent, change(2052, 2 * BYTES_MAX));
-        assert_eq!((recent.start().get(), recent.bytes), (2053, 0), "a huge one is not kept at all");
+        assert_eq!(
+            (recent.start().get(), recent.bytes),
+            (2053, 0),
+            "a huge one is not kept at all"
+        );
     }
 }

@@ -28,7 +28,8 @@ impl Filters {
 pub struct WatchRequest {
     /// The keys. An empty start means the key of one zero byte, as in etcd.
     pub range: KeyRange,
-    /// First revision, included. It may be in the future. Zero means the one after the current revision. A negative one is refused.
+    /// First revision, included. It may be in the future. Zero means the one after the current
+    /// revision. A negative one is refused.
     pub start_revision: Revision,
     /// Events to omit.
     pub filters: Filters,
@@ -36,7 +37,8 @@ pub struct WatchRequest {
     pub prev_kv: bool,
     /// Whether the watcher gets its progress while it has no events.
     pub progress_notify: bool,
-    /// The watcher's id on its stream, any number. `None` means the next free one, counted from zero.
+    /// The watcher's id on its stream, any number. `None` means the next free one, counted from
+    /// zero.
     pub id: Option<i64>,
 }
 
@@ -57,7 +59,10 @@ impl WatchRequest {
     /// The same watcher, from `revision` on.
     #[must_use]
     pub fn starting_at(self, revision: Revision) -> Self {
-        Self { start_revision: revision, ..self }
+        Self {
+            start_revision: revision,
+            ..self
+        }
     }
 }
 
@@ -71,5 +76,9 @@ pub(crate) enum Request {
 
 /// Replaces an empty start by the first possible key, because no key is empty.
 pub(crate) fn watched(range: KeyRange) -> KeyRange {
-    if range.start().is_empty() { range.rest_from(Bytes::from_static(&[0])) } else { range }
+    if range.start().is_empty() {
+        range.rest_from(Bytes::from_static(&[0]))
+    } else {
+        range
+    }
 }

@@ -1,4 +1,5 @@
-//! Reads from the history. They run on a thread that may block, and own all data that they need. So the hub serves all other watchers meanwhile.
+//! Reads from the history. They run on a thread that may block, and own all data that they need. So
+//! the hub serves all other watchers meanwhile.
 
 use std::sync::Arc;
 
@@ -17,10 +18,12 @@ use crate::watcher::Watcher;
 /// Maximum size in bytes of the changes in one read.
 const BYTES_MAX: usize = 1 << 20;
 
-/// Size in bytes at which a read ends, with the previous versions. They can be much larger than the changes.
+/// Size in bytes at which a read ends, with the previous versions. They can be much larger than the
+/// changes.
 const WITH_PREVIOUS_BYTES_MAX: usize = 4 * BYTES_MAX;
 
-/// Maximum number of times that a scan looks at a target for one change. Beyond it, the scan serves fewer targets.
+/// Maximum number of times that a scan looks at a target for one change. Beyond it, the scan serves
+/// fewer targets.
 const LOOKS_MAX: usize = if cfg!(test) { 16 } else { 1 << 22 };
 
 /// One read from the history for many watchers that are about equally far behind.
@@ -62,7 +65,10 @@ pub(crate) enum Finding {
     /// The scan had too much work. The watcher needs another one.
     Postponed,
     /// The matching events, possibly none, and the bytes of memory that they take.
-    Events { selections: Vec<Selection>, bytes: usize },
+    Events {
+        selections: Vec<Selection>,
+        bytes: usize,
+    },
 }
 
 impl Scan {
@@ -75,7 +81,8 @@ impl Scan {
         let mut compacted = history.compact_revision();
         loop {
             match self.read(history, compacted) {
-                // The history was compacted meanwhile. The revision rises each time, so the loop ends.
+                // The history was compacted meanwhile. The revision rises each time, so the loop
+                // ends.
                 Err(HistoryError::Compacted(higher)) if higher > compacted => compacted = higher,
                 result => return result,
             }
@@ -83,23 +90,52 @@ impl Scan {
     }
 
     fn read(&self, history: &dyn History, compacted: Revision) -> Result<Scanned, HistoryError> {
-        let mut findings: Vec<(Key<Watcher>, Finding)> =
-            self.targets.iter().map(|target| (target.watcher, target.finding(compacted))).collect();
-        let (reader, revision) = (self.reader.clone(), history.revision());
-        let Some(from) = self.targets.iter().map(|target| target.next).filter(|next| *next >= compacted).min() else {
-            return Ok(Scanned { reader, revision, next: compacted, bytes: 0, findings });
+        let mut findings: Vec<(Key<Watcher>, Finding)> = self
+            .targets
+            .iter()
+            .map(|target| (target.watcher, target.finding(compacted)))
+            .collect();
+        let reader = self.reader.clone();
+        let revision = history.revision();
+        let Some(from) = self
+            .targets
+            .iter()
+            .map(|target| target.next)
+            .filter(|next| *next >= compacted)
+            .min()
+        else {
+            return Ok(Scanned {
+                reader,
+                revision,
+                next: compacted,
+                bytes: 0,
+                findings,
+            });
         };
         let mut changes = history.changes(from, BYTES_MAX)?;
         let mut index = self.index(compacted);
-        complete(&mut changes, |change| self.look_at(history, &mut index, change, &mut findings))?;
+        complete(&mut changes, |change| {
+            self.look_at(history, &mut index, change, &mut findings)
+        })?;
         let next = end(&changes, from, revision);
         let bytes = changes.iter().map(size_of_change).sum();
-        Ok(Scanned { reader, revision: revision.max(next.previous()), next, bytes, findings })
+        Ok(Scanned {
+            reader,
+            revision: revision.max(next.previous()),
+            next,
+            bytes,
+            findings,
+        })
     }
 
     fn index(&self, compacted: Revision) -> IntervalIndex<usize> {
         let mut index = IntervalIndex::new();
-        for (nth, target) in self.targets.iter().enumerate().filter(|(_, target)| target.next >= compacted) {
+        for (nth, target) in self
+            .targets
+            .iter()
+            .enumerate()
+            .filter(|(_, target)| target.next >= compacted)
+        {
             index.insert(&target.range, nth);
         }
         index
@@ -120,7 +156,13 @@ impl Scan {
                 break found;
             }
             served /= 2;
-            for (nth, (target, (_, finding))) in self.targets.iter().zip(&mut *findings).enumerate().skip(served) {
+            for (nth, (target, (_, finding))) in self
+                .targets
+                .iter()
+                .zip(&mut *findings)
+                .enumerate()
+                .skip(served)
+            {
                 if matches!(finding, Finding::Events { .. }) {
                     index.remove(&target.range, nth);
                     *finding = Finding::Postponed;
@@ -140,14 +182,17 @@ impl Scan {
         Ok(())
     }
 
-    /// Returns the events of each target, and the events that need their previous versions. `None` if this takes too many looks.
+    /// Returns the events of each target, and the events that need their previous versions. `None`
+    /// if this takes too many looks.
     fn matches(
         &self,
         index: &IntervalIndex<usize>,
         change: &Change,
         looks_max: usize,
     ) -> Option<(Vec<Places>, Places)> {
-        let (mut matches, mut wanted, mut looks) = (vec![Places::default(); self.targets.len()], Places::default(), 0);
+        let mut matches = vec![Places::default(); self.targets.len()];
+        let mut wanted = Places::default();
+        let mut looks = 0;
         for (place, event) in (0u32..).zip(change.events.iter()) {
             if looks > looks_max {
                 return None;
@@ -174,16 +219,21 @@ impl ScanTarget {
         if self.next < compacted {
             return Finding::Compacted(compacted);
         }
-        Finding::Events { selections: Vec::new(), bytes: 0 }
+        Finding::Events {
+            selections: Vec::new(),
+            bytes: 0,
+        }
     }
 }
 
-/// Lets `add_previous` complete one change after the other. Drops the remaining changes when the completed ones are large.
+/// Lets `add_previous` complete one change after the other. Drops the remaining changes when the
+/// completed ones are large.
 fn complete(
     changes: &mut Vec<Change>,
     mut add_previous: impl FnMut(&mut Change) -> Result<(), HistoryError>,
 ) -> Result<(), HistoryError> {
-    let (mut completed, mut bytes) = (0, 0);
+    let mut completed = 0;
+    let mut bytes = 0;
     while completed < changes.len() && bytes < WITH_PREVIOUS_BYTES_MAX {
         add_previous(&mut changes[completed])?;
         bytes += size_of_change(&changes[completed]);
@@ -193,24 +243,30 @@ fn complete(
     Ok(())
 }
 
-/// Returns the first revision that the read did not cover. `changes` were read from revision `from` on, when the store was at least at `revision`.
-/// Some revisions have no changes: a restore can raise the revision of a store.
+/// Returns the first revision that the read did not cover. `changes` were read from revision `from`
+/// on, when the store was at least at `revision`. Some revisions have no changes: a restore can
+/// raise the revision of a store.
 fn end(changes: &[Change], from: Revision, revision: Revision) -> Revision {
-    changes.last().map_or(from.max(revision.next()), |change| change.revision.next())
+    changes
+        .last()
+        .map_or(from.max(revision.next()), |change| change.revision.next())
 }
 
 /// Result of a read of missed changes, which the hub got in no batch.
 #[derive(Debug)]
 pub(crate) enum MissedChanges {
     /// All changes before revision `next`.
-    Changes { changes: Vec<Change>, next: Revision },
+    Changes {
+        changes: Vec<Change>,
+        next: Revision,
+    },
     /// They were compacted. This is the compact revision.
     Compacted(Revision),
 }
 
 impl MissedChanges {
-    /// Reads the changes from `from` on. Like in a batch, all events get their previous versions, because the watchers that need them are found
-    /// later.
+    /// Reads the changes from `from` on. Like in a batch, all events get their previous versions,
+    /// because the watchers that need them are found later.
     ///
     /// # Errors
     ///
@@ -221,7 +277,9 @@ impl MissedChanges {
             Err(HistoryError::Compacted(left)) if left > from => return Ok(Self::Compacted(left)),
             result => result?,
         };
-        complete(&mut changes, |change| look_up_previous(history, change, 0..change.events.len()))?;
+        complete(&mut changes, |change| {
+            look_up_previous(history, change, 0..change.events.len())
+        })?;
         let next = end(&changes, from, revision);
         Ok(Self::Changes { changes, next })
     }
@@ -256,11 +314,18 @@ mod tests {
 
     #[test]
     fn a_read_ends_when_its_previous_versions_are_large() {
-        let (store, large) = (Arc::<TestStore>::default(), "v".repeat(WITH_PREVIOUS_BYTES_MAX / 2));
+        let store = Arc::<TestStore>::default();
+        let large = "v".repeat(WITH_PREVIOUS_BYTES_MAX / 2);
         let keys = ["a", "b", "c", "d"];
-        let from = store.write(&keys.map(|key| (key, Some(large.as_str())))).revision.next();
+        let from = store
+            .write(&keys.map(|key| (key, Some(large.as_str()))))
+            .revision
+            .next();
         let deletes = keys.map(|key| store.write(&[(key, None)]).revision);
-        let MissedChanges::Changes { changes, next } = MissedChanges::read(&store, from).unwrap() else { panic!() };
+        let MissedChanges::Changes { changes, next } = MissedChanges::read(&store, from).unwrap()
+        else {
+            panic!()
+        };
         assert_eq!((changes.len(), next), (2, deletes[2]));
     }
 }

@@ -1,9 +1,11 @@
 //! Watchers that wait for a scan of the history.
 //!
-//! Their readers take turns. A scan starts at the revision of one reader, so no reader can keep the scans away from the revisions of the others.
+//! Their readers take turns. A scan starts at the revision of one reader, so no reader can keep the
+//! scans away from the revisions of the others.
 //!
-//! A scan that reads previous versions can take long: one change can have very many. So each client has at most one scan in progress, another
-//! client can have one beside it, and readers share only scans without previous versions.
+//! A scan that reads previous versions can take long: one change can have very many. So each client
+//! has at most one scan in progress, another client can have one beside it, and readers share only
+//! scans without previous versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -42,15 +44,18 @@ impl ScanQueue {
     pub(crate) fn remove(&mut self, reader: Option<&ReaderId>, waiting: Waiting) {
         self.all.remove(&waiting);
         let reader = reader.cloned();
-        let Some(own) = self.by_reader.get_mut(&reader) else { return };
+        let Some(own) = self.by_reader.get_mut(&reader) else {
+            return;
+        };
         own.remove(&waiting);
         if own.is_empty() {
             self.by_reader.remove(&reader);
         }
     }
 
-    /// Gives the turn to the next reader without a scan in progress. Returns the reader, and up to `count` watchers for its scan: its own, and
-    /// then others that need no earlier revision. The turn lasts until [`Self::end_turn`].
+    /// Gives the turn to the next reader without a scan in progress. Returns the reader, and up to
+    /// `count` watchers for its scan: its own, and then others that need no earlier revision. The
+    /// turn lasts until [`Self::end_turn`].
     pub(crate) fn next_turn(
         &mut self,
         count: usize,
@@ -59,12 +64,19 @@ impl ScanQueue {
         if self.scanning.len() >= SCANS_MAX || self.all.is_empty() {
             return None;
         }
-        let later = self.by_reader.range((Bound::Excluded(self.last.clone()), Bound::Unbounded));
-        let (reader, own) = later.chain(&self.by_reader).find(|(reader, _)| !self.is_scanning(reader.as_ref()))?;
+        let later = self
+            .by_reader
+            .range((Bound::Excluded(self.last.clone()), Bound::Unbounded));
+        let (reader, own) = later
+            .chain(&self.by_reader)
+            .find(|(reader, _)| !self.is_scanning(reader.as_ref()))?;
         let (from, _) = own.first()?;
         let mut watchers: Vec<Waiting> = own.iter().take(count).copied().collect();
         if !watchers.iter().any(|(_, key)| needs_previous(*key)) {
-            let others = self.all.range((*from, Key::LOWEST)..).filter(|waiting| !own.contains(waiting));
+            let others = self
+                .all
+                .range((*from, Key::LOWEST)..)
+                .filter(|waiting| !own.contains(waiting));
             let others = others.take(count - watchers.len());
             watchers.extend(others.filter(|(_, key)| !needs_previous(*key)));
         }
@@ -75,10 +87,12 @@ impl ScanQueue {
 
     /// Whether the client of a reader has a scan in progress.
     fn is_scanning(&self, reader: Option<&ReaderId>) -> bool {
-        self.scanning.iter().any(|scanning| match (scanning, reader) {
-            (Some(scanning), Some(reader)) => scanning.is_same_client(reader),
-            (scanning, reader) => scanning.is_none() && reader.is_none(),
-        })
+        self.scanning
+            .iter()
+            .any(|scanning| match (scanning, reader) {
+                (Some(scanning), Some(reader)) => scanning.is_same_client(reader),
+                (scanning, reader) => scanning.is_none() && reader.is_none(),
+            })
     }
 
     /// Records the end of a reader's scan.
@@ -96,9 +110,16 @@ mod tests {
         for (user, scans) in [("eve", 1), ("", 2)] {
             let mut queue = ScanQueue::default();
             for address in 0..2 {
-                queue.insert(Some(ReaderId::of_user(user).at_address(address)), (Revision::FIRST, Key::LOWEST));
+                queue.insert(
+                    Some(ReaderId::of_user(user).at_address(address)),
+                    (Revision::FIRST, Key::LOWEST),
+                );
             }
-            assert_eq!(std::iter::from_fn(|| queue.next_turn(1, |_| true)).count(), scans, "{user:?}");
+            assert_eq!(
+                std::iter::from_fn(|| queue.next_turn(1, |_| true)).count(),
+                scans,
+                "{user:?}"
+            );
         }
     }
 }

@@ -1,6 +1,8 @@
-//! Limit on the memory of events that were read from the history. Each scan makes a new copy of them, which stays until the streams have sent it.
+//! Limit on the memory of events that were read from the history. Each scan makes a new copy of
+//! them, which stays until the streams have sent it.
 //!
-//! The streams of a reader share the limit. At the limit, their watchers wait for the next scan. So no stream ends, and no event is skipped.
+//! The streams of a reader share the limit. At the limit, their watchers wait for the next scan. So
+//! no stream ends, and no event is skipped.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -12,7 +14,11 @@ use parking_lot::Mutex;
 use crate::reader_id::ReaderId;
 
 /// Size in bytes from which on a reader gets no further events from the history.
-const BYTES_MAX: usize = if cfg!(test) { 100_000 } else { 256 * 1024 * 1024 };
+const BYTES_MAX: usize = if cfg!(test) {
+    100_000
+} else {
+    256 * 1024 * 1024
+};
 
 /// A stream that gets events from the history.
 pub(crate) trait ScanningStream: Debug + Send + Sync {
@@ -43,13 +49,24 @@ pub(crate) struct Charge {
 }
 
 impl ScannedMemory {
-    /// Whether the reader of a stream is below its limit. If not, the stream will wake the hub when it is.
+    /// Whether the reader of a stream is below its limit. If not, the stream will wake the hub when
+    /// it is.
     pub(crate) fn has_room_for(&self, queue: &Arc<impl ScanningStream + 'static>) -> bool {
-        let Some(reader) = queue.reader() else { return true };
+        let Some(reader) = queue.reader() else {
+            return true;
+        };
         let mut readers = self.0.lock();
-        let Some(held) = readers.get_mut(&reader).filter(|held| held.bytes >= BYTES_MAX) else { return true };
+        let Some(held) = readers
+            .get_mut(&reader)
+            .filter(|held| held.bytes >= BYTES_MAX)
+        else {
+            return true;
+        };
         let waiting = Arc::downgrade(queue);
-        let is_new = held.waiting.insert(Arc::as_ptr(queue).addr(), waiting).is_none();
+        let is_new = held
+            .waiting
+            .insert(Arc::as_ptr(queue).addr(), waiting)
+            .is_none();
         if is_new && held.waiting.len().is_power_of_two() {
             held.waiting.retain(|_, queue| queue.strong_count() > 0);
         }
@@ -64,7 +81,11 @@ impl ScannedMemory {
             return None;
         }
         held.bytes += bytes;
-        Some(Arc::new(Charge { memory: self.clone(), reader: reader.clone(), bytes }))
+        Some(Arc::new(Charge {
+            memory: self.clone(),
+            reader: reader.clone(),
+            bytes,
+        }))
     }
 }
 
@@ -72,7 +93,9 @@ impl Drop for Charge {
     fn drop(&mut self) {
         let waiting = {
             let mut readers = self.memory.0.lock();
-            let Some(held) = readers.get_mut(&self.reader) else { return };
+            let Some(held) = readers.get_mut(&self.reader) else {
+                return;
+            };
             held.bytes -= self.bytes;
             if held.bytes >= BYTES_MAX {
                 return;
@@ -83,7 +106,10 @@ impl Drop for Charge {
             }
             waiting
         };
-        waiting.values().filter_map(Weak::upgrade).for_each(ScanningStream::resume);
+        waiting
+            .values()
+            .filter_map(Weak::upgrade)
+            .for_each(ScanningStream::resume);
     }
 }
 
@@ -104,7 +130,8 @@ mod tests {
 
     #[test]
     fn a_reader_gets_no_more_history_until_it_has_read() {
-        let (store, large) = (Arc::<TestStore>::default(), "v".repeat(BYTES_MAX));
+        let store = Arc::<TestStore>::default();
+        let large = "v".repeat(BYTES_MAX);
         store.write(&[("a", Some(large.as_str()))]);
         let mut rig = Rig::new(&store, 100);
         let [unread, waiting, other] = ["slow", "slow", "other"].map(|reader| {

@@ -1,6 +1,7 @@
 //! Streams whose watchers catch up from the recent changes.
 //!
-//! Their readers take turns. So a reader with many streams delays the stream of another reader by one message.
+//! Their readers take turns. So a reader with many streams delays the stream of another reader by
+//! one message.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -29,7 +30,9 @@ impl ServeQueue {
 
     /// Gives the turn to the next reader, and returns its first stream.
     pub(crate) fn pop(&mut self) -> Option<Key<Stream>> {
-        let later = self.by_reader.range((Bound::Excluded(self.last.clone()), Bound::Unbounded));
+        let later = self
+            .by_reader
+            .range((Bound::Excluded(self.last.clone()), Bound::Unbounded));
         let (reader, _) = later.chain(&self.by_reader).next()?;
         self.last.clone_from(reader);
         let own = self.by_reader.get_mut(&self.last)?;

@@ -1,4 +1,5 @@
-//! The client's end of the hub: for one gRPC watch stream, or for one connection that follows changes.
+//! The client's end of the hub: for one gRPC watch stream, or for one connection that follows
+//! changes.
 
 use std::sync::Arc;
 
@@ -10,9 +11,10 @@ use crate::request::{Request, WatchRequest};
 
 /// A set of watchers that share one bounded queue of messages. Dropping it removes them.
 ///
-/// The hub answers requests in order, each with at most one message. While the queue is full, the hub takes no request, so a request may wait until
-/// the client reads messages. A task that does both must therefore read while it waits for a request. All methods take `&self` for that. Only one
-/// task at a time may read.
+/// The hub answers requests in order, each with at most one message. While the queue is full, the
+/// hub takes no request, so a request may wait until the client reads messages. A task that does
+/// both must therefore read while it waits for a request. All methods take `&self` for that. Only
+/// one task at a time may read.
 #[derive(Debug)]
 pub struct WatchStream {
     queue: Arc<StreamQueue>,
@@ -25,8 +27,9 @@ impl WatchStream {
         Self { queue, counters }
     }
 
-    /// Names the client. Readers take turns in the scans of the history. The streams of a reader share a limit of memory for unsent events from the
-    /// history. At the limit, their watchers that need the history wait. A stream without a reader has no such limit.
+    /// Names the client. Readers take turns in the scans of the history. The streams of a reader
+    /// share a limit of memory for unsent events from the history. At the limit, their watchers
+    /// that need the history wait. A stream without a reader has no such limit.
     pub fn set_reader(&self, reader: ReaderId) {
         self.queue.set_reader(reader);
     }
@@ -40,7 +43,8 @@ impl WatchStream {
         self.queue.request(Request::Create(request)).await;
     }
 
-    /// Cancels a watcher: [`WatchMessage::Canceled`] follows if there is one of that id, else nothing.
+    /// Cancels a watcher: [`WatchMessage::Canceled`] follows if there is one of that id, else
+    /// nothing.
     ///
     /// # Cancel safety
     ///
@@ -49,8 +53,9 @@ impl WatchStream {
         self.queue.request(Request::Cancel(id)).await;
     }
 
-    /// Requests the progress of the stream. [`WatchMessage::Progress`] without an id follows if the stream has watchers, and all of them have reached
-    /// the current revision and their start revision. Otherwise, nothing follows.
+    /// Requests the progress of the stream. [`WatchMessage::Progress`] without an id follows if the
+    /// stream has watchers, and all of them have reached the current revision and their start
+    /// revision. Otherwise, nothing follows.
     ///
     /// # Cancel safety
     ///
@@ -68,7 +73,8 @@ impl WatchStream {
         self.queue.recv().await
     }
 
-    /// Returns the next message if there is one. A caller can empty the queue with it, without a wait.
+    /// Returns the next message if there is one. A caller can empty the queue with it, without a
+    /// wait.
     #[must_use]
     pub fn try_recv(&self) -> Option<WatchMessage> {
         self.queue.pop()

@@ -40,41 +40,78 @@ struct Inner {
 
 impl Inner {
     fn revision(&self) -> Revision {
-        self.changes.last().map_or(Revision::FIRST, |change| change.revision).max(self.set_to)
+        self.changes
+            .last()
+            .map_or(Revision::FIRST, |change| change.revision)
+            .max(self.set_to)
     }
 
     fn write(&mut self, key: &str, value: Option<&str>, revision: Revision) -> Option<Event> {
         let key = Bytes::copy_from_slice(key.as_bytes());
         let versions = self.versions.entry(key.clone()).or_default();
         let previous = versions.values().next_back().cloned().flatten();
-        let kv = KeyValue { key, mod_revision: revision, ..KeyValue::default() };
+        let kv = KeyValue {
+            key,
+            mod_revision: revision,
+            ..KeyValue::default()
+        };
         let Some(value) = value else {
             previous.as_ref()?;
             versions.insert(revision, None);
-            return Some(Event { kind: EventKind::Delete, kv, previous });
+            return Some(Event {
+                kind: EventKind::Delete,
+                kv,
+                previous,
+            });
         };
-        let create_revision = previous.as_ref().map_or(revision, |previous| previous.create_revision);
+        let create_revision = previous
+            .as_ref()
+            .map_or(revision, |previous| previous.create_revision);
         let version = previous.as_ref().map_or(0, |previous| previous.version) + 1;
-        let kv = KeyValue { value: Bytes::copy_from_slice(value.as_bytes()), create_revision, version, ..kv };
+        let kv = KeyValue {
+            value: Bytes::copy_from_slice(value.as_bytes()),
+            create_revision,
+            version,
+            ..kv
+        };
         versions.insert(revision, Some(kv.clone()));
-        Some(Event { kind: EventKind::Put, kv, previous })
+        Some(Event {
+            kind: EventKind::Put,
+            kv,
+            previous,
+        })
     }
 }
 
 impl TestStore {
     /// Creates a store whose reads return at most this many revisions; zero means no limit.
     pub(crate) fn with_read_max(read_max: usize) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(Inner { read_max, ..Inner::default() })))
+        Arc::new(Self(Mutex::new(Inner {
+            read_max,
+            ..Inner::default()
+        })))
     }
 
-    /// Applies writes of distinct keys in one revision. The batch is empty if no write changes a key.
+    /// Applies writes of distinct keys in one revision. The batch is empty if no write changes a
+    /// key.
     pub(crate) fn write(&self, writes: &[Write<'_>]) -> Arc<AppliedBatch> {
         let mut inner = self.0.lock();
         let revision = inner.revision().next();
-        let events: Vec<Event> = writes.iter().filter_map(|(key, value)| inner.write(key, *value, revision)).collect();
-        let changes = if events.is_empty() { Vec::new() } else { vec![Change { revision, events: events.into() }] };
+        let events: Vec<Event> = writes
+            .iter()
+            .filter_map(|(key, value)| inner.write(key, *value, revision))
+            .collect();
+        let changes = if events.is_empty() {
+            Vec::new()
+        } else {
+            vec![Change {
+                revision,
+                events: events.into(),
+            }]
+        };
         inner.changes.extend(changes.iter().cloned());
-        let (revision, compact_revision) = (inner.revision(), inner.compact_revision);
+        let revision = inner.revision();
+        let compact_revision = inner.compact_revision;
         Arc::new(AppliedBatch {
             applied: LogId::default(),
             revision,
@@ -103,13 +140,27 @@ impl TestStore {
         self.0.lock().reads
     }
 
-    /// Returns the first revision at or after `from` with events that pass the filter, and these events.
-    pub(crate) fn first(&self, from: Revision, passes: impl Fn(&Event) -> bool) -> Option<(Revision, Vec<Event>)> {
+    /// Returns the first revision at or after `from` with events that pass the filter, and these
+    /// events.
+    pub(crate) fn first(
+        &self,
+        from: Revision,
+        passes: impl Fn(&Event) -> bool,
+    ) -> Option<(Revision, Vec<Event>)> {
         let inner = self.0.lock();
-        inner.changes.iter().filter(|change| change.revision >= from).find_map(|change| {
-            let events: Vec<Event> = change.events.iter().filter(|event| passes(event)).cloned().collect();
-            (!events.is_empty()).then_some((change.revision, events))
-        })
+        inner
+            .changes
+            .iter()
+            .filter(|change| change.revision >= from)
+            .find_map(|change| {
+                let events: Vec<Event> = change
+                    .events
+                    .iter()
+                    .filter(|event| passes(event))
+                    .cloned()
+                    .collect();
+                (!events.is_empty()).then_some((change.revision, events))
+            })
     }
 }
 
@@ -128,12 +179,25 @@ impl History for Arc<TestStore> {
         if from < inner.compact_revision {
             return Err(HistoryError::Compacted(inner.compact_revision));
         }
-        let read_max = if inner.read_max == 0 { usize::MAX } else { inner.read_max };
+        let read_max = if inner.read_max == 0 {
+            usize::MAX
+        } else {
+            inner.read_max
+        };
         let mut bytes = 0;
-        let read = inner.changes.iter().filter(|change| change.revision >= from).take(read_max);
-        let bare = |event: &Event| Event { previous: None, ..event.clone() };
-        let read =
-            read.map(|change| Change { revision: change.revision, events: change.events.iter().map(bare).collect() });
+        let read = inner
+            .changes
+            .iter()
+            .filter(|change| change.revision >= from)
+            .take(read_max);
+        let bare = |event: &Event| Event {
+            previous: None,
+            ..event.clone()
+        };
+        let read = read.map(|change| Change {
+            revision: change.revision,
+            events: change.events.iter().map(bare).collect(),
+        });
         let read = read.take_while(|change| {
             let is_first = bytes == 0;
             bytes += size_of_change(change);
@@ -153,7 +217,8 @@ impl History for Arc<TestStore> {
     }
 }
 
-/// The hub's engine with its surroundings, but without a task: a test calls each step that the hub's task makes.
+/// The hub's engine with its surroundings, but without a task: a test calls each step that the
+/// hub's task makes.
 pub(crate) struct Rig {
     pub(crate) store: Arc<TestStore>,
     pub(crate) engine: Engine,
@@ -166,10 +231,25 @@ impl Rig {
     /// Creates a hub whose queue takes `batches_max` batches.
     pub(crate) fn new(store: &Arc<TestStore>, batches_max: usize) -> Self {
         let (sender, batches) = mpsc::channel(batches_max);
-        let (counters, waker) = (Arc::<Counters>::default(), Arc::<HubWaker>::default());
-        let engine = Engine::new(Arc::new(Arc::clone(store)), Arc::clone(&counters), Arc::clone(&waker));
-        let handle = HubHandle { batches: sender, waker: Arc::clone(&waker), counters };
-        Self { store: Arc::clone(store), engine, handle, batches, waker }
+        let counters = Arc::<Counters>::default();
+        let waker = Arc::<HubWaker>::default();
+        let engine = Engine::new(
+            Arc::new(Arc::clone(store)),
+            Arc::clone(&counters),
+            Arc::clone(&waker),
+        );
+        let handle = HubHandle {
+            batches: sender,
+            waker: Arc::clone(&waker),
+            counters,
+        };
+        Self {
+            store: Arc::clone(store),
+            engine,
+            handle,
+            batches,
+            waker,
+        }
     }
 
     /// Applies writes in one revision and publishes them.
@@ -186,7 +266,9 @@ impl Rig {
         if self.engine.missing_from().is_some() {
             return false;
         }
-        let Ok(batch) = self.batches.try_recv() else { return false };
+        let Ok(batch) = self.batches.try_recv() else {
+            return false;
+        };
         while !self.engine.take_batch(&batch) {}
         true
     }
@@ -196,7 +278,9 @@ impl Rig {
         if self.batches.is_empty() && self.waker.take_missed() {
             self.engine.look_for_missed();
         }
-        let Some(from) = self.engine.next_missing() else { return false };
+        let Some(from) = self.engine.next_missing() else {
+            return false;
+        };
         let missed = MissedChanges::read(&self.store, from).expect("a sound history");
         self.engine.take_missed(missed);
         true
@@ -204,8 +288,11 @@ impl Rig {
 
     /// Runs a scan if watchers need one. Returns whether they did.
     pub(crate) fn scan(&mut self) -> bool {
-        let Some(scan) = self.engine.next_scan() else { return false };
-        self.engine.finish_scan(scan.run(&self.store).expect("a sound history"));
+        let Some(scan) = self.engine.next_scan() else {
+            return false;
+        };
+        self.engine
+            .finish_scan(scan.run(&self.store).expect("a sound history"));
         true
     }
 
@@ -228,7 +315,11 @@ impl Rig {
     }
 
     /// Creates a watcher, does all waiting work, and returns the new messages of the stream.
-    pub(crate) fn create(&mut self, stream: &WatchStream, request: WatchRequest) -> Vec<WatchMessage> {
+    pub(crate) fn create(
+        &mut self,
+        stream: &WatchStream,
+        request: WatchRequest,
+    ) -> Vec<WatchMessage> {
         now(stream.create(request)).expect("space for a request");
         self.received(stream)
     }
@@ -266,10 +357,19 @@ pub(crate) fn single(key: &str) -> KeyRange {
 pub(crate) fn events(messages: &[WatchMessage]) -> Vec<(i64, String)> {
     let mut events = Vec::new();
     for message in messages {
-        let WatchMessage::Events(message) = message else { continue };
+        let WatchMessage::Events(message) = message else {
+            continue;
+        };
         for event in message.iter() {
-            let sign = if event.kind == EventKind::Delete { "-" } else { "" };
-            events.push((event.kv.mod_revision.get(), format!("{sign}{}", String::from_utf8_lossy(&event.kv.key))));
+            let sign = if event.kind == EventKind::Delete {
+                "-"
+            } else {
+                ""
+            };
+            events.push((
+                event.kv.mod_revision.get(),
+                format!("{sign}{}", String::from_utf8_lossy(&event.kv.key)),
+            ));
         }
     }
     events

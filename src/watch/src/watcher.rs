@@ -11,7 +11,8 @@ use crate::reader_id::ReaderId;
 use crate::request::Filters;
 use crate::slab::Key;
 
-/// Waiting watchers by their first revision that was not delivered. Those furthest behind come first.
+/// Waiting watchers by their first revision that was not delivered. Those furthest behind come
+/// first.
 pub(crate) type WaitingWatchers = BTreeSet<(Revision, Key<Watcher>)>;
 
 #[derive(Debug)]
@@ -25,8 +26,8 @@ pub(crate) struct Watcher {
     pub(crate) progress_notify: bool,
     /// Requested start revision; zero if none was requested.
     pub(crate) start: Revision,
-    /// First revision that was not delivered to the stream. For a live watcher, the field is not updated: then the next revision of the hub counts,
-    /// if it is higher.
+    /// First revision that was not delivered to the stream. For a live watcher, the field is not
+    /// updated: then the next revision of the hub counts, if it is higher.
     pub(crate) next: Revision,
     pub(crate) position: Position,
     /// Whether the watcher got no events since the last tick.
@@ -38,9 +39,11 @@ pub(crate) struct Watcher {
 pub(crate) enum Position {
     /// New batches.
     Live,
-    /// The recent changes, as soon as its stream has space. The watcher is in the stream's `behind`.
+    /// The recent changes, as soon as its stream has space. The watcher is in the stream's
+    /// `behind`.
     Behind,
-    /// The next scan of the history. The watcher is in the engine's `remote`, and space in its stream's queue is reserved.
+    /// The next scan of the history. The watcher is in the engine's `remote`, and space in its
+    /// stream's queue is reserved.
     Remote,
     /// The present scan of the history. Space in its stream's queue is reserved.
     Scanned,
@@ -75,7 +78,9 @@ impl Watcher {
     pub(crate) fn select(&self, change: &Change) -> Option<Selection> {
         let places = (0u32..)
             .zip(change.events.iter())
-            .filter(|(_, event)| self.filters.lets_through(event.kind) && self.range.contains(&event.kv.key))
+            .filter(|(_, event)| {
+                self.filters.lets_through(event.kind) && self.range.contains(&event.kv.key)
+            })
             .map(|(nth, _)| nth)
             .collect();
         Selection::new(&change.events, places)
@@ -92,10 +97,11 @@ pub(crate) struct Stream {
     pub(crate) live: usize,
     /// Watchers by their start revision, if the hub had not reached it when it created them.
     pub(crate) late_starts: BTreeSet<(Revision, Key<Watcher>)>,
-    /// Watchers that are [`Position::Behind`]. While there are any, live ones wait behind them instead of overtaking them.
+    /// Watchers that are [`Position::Behind`]. While there are any, live ones wait behind them
+    /// instead of overtaking them.
     pub(crate) behind: WaitingWatchers,
-    /// Number of watchers that are [`Position::Remote`] or [`Position::Scanned`]. Each will get one message, for which space in the queue is
-    /// reserved.
+    /// Number of watchers that are [`Position::Remote`] or [`Position::Scanned`]. Each will get one
+    /// message, for which space in the queue is reserved.
     pub(crate) reserved: usize,
     /// The reader in whose turn these watchers wait. It changes only while there are none.
     pub(crate) reader: Option<ReaderId>,
@@ -121,9 +127,13 @@ impl Stream {
         }
     }
 
-    /// Whether it has watchers, all of them got their events up to the hub's `revision`, and their start revisions have come.
+    /// Whether it has watchers, all of them got their events up to the hub's `revision`, and their
+    /// start revisions have come.
     pub(crate) fn is_synced(&self, revision: Revision) -> bool {
-        let have_started = self.late_starts.last().is_none_or(|(start, _)| *start <= revision);
+        let have_started = self
+            .late_starts
+            .last()
+            .is_none_or(|(start, _)| *start <= revision);
         self.live > 0 && self.live == self.watchers.len() && have_started
     }
 

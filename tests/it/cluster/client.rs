@@ -48,7 +48,12 @@ pub(crate) struct Client {
 impl Client {
     /// Returns a client that begins at one of the members.
     pub(crate) fn new(urls: &[String], at: usize, habit: Habit, clock: Clock) -> Self {
-        Self { channels: urls.iter().map(|url| channel(url)).collect(), at: at % urls.len(), habit, clock }
+        Self {
+            channels: urls.iter().map(|url| channel(url)).collect(),
+            at: at % urls.len(),
+            habit,
+            clock,
+        }
     }
 
     /// Sends a request once.
@@ -61,7 +66,12 @@ impl Client {
         if !matches!(outcome, Outcome::Answered(_)) {
             self.turn_away();
         }
-        Record { called, returned, request, outcome }
+        Record {
+            called,
+            returned,
+            request,
+            outcome,
+        }
     }
 
     /// Returns the connection in use.
@@ -74,7 +84,8 @@ impl Client {
         self.at
     }
 
-    /// Changes to the next member if that is the client's habit. Called when the member in use did not answer.
+    /// Changes to the next member if that is the client's habit. Called when the member in use did
+    /// not answer.
     pub(crate) fn turn_away(&mut self) {
         if self.habit == Habit::Roams {
             self.at = (self.at + 1) % self.channels.len();

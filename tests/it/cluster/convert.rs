@@ -3,18 +3,24 @@
 use bytes::Bytes;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp,
-    ResponseHeader, TxnRequest, compare, request_op, response_op,
+    Compare, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest,
+    RangeResponse, RequestOp, ResponseHeader, TxnRequest, compare, request_op, response_op,
 };
 use proto::mvccpb;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::checker::history::{Answer, Consistency, Done, Event, KeyValue, Op, Outcome, Request, Revision, Test};
+use crate::checker::history::{
+    Answer, Consistency, Done, Event, KeyValue, Op, Outcome, Request, Revision, Test,
+};
 
 /// Sends a request. A single operation uses its own call, and everything else is a transaction.
 pub(crate) async fn send(kv: &mut KvClient<Channel>, request: &Request) -> Result<Answer, Status> {
-    let single = if request.tests.is_empty() && request.then.len() == 1 { request.then.first() } else { None };
+    let single = if request.tests.is_empty() && request.then.len() == 1 {
+        request.then.first()
+    } else {
+        None
+    };
     let (header, done) = match single {
         Some(Op::Put { key, value, lease }) => {
             let put = kv.put(put(key, value, *lease)).await?.into_inner();
@@ -30,15 +36,23 @@ pub(crate) async fn send(kv: &mut KvClient<Channel>, request: &Request) -> Resul
         }
         None => return send_transaction(kv, request).await,
     };
-    Ok(Answer { revision: revision(header), passed: true, results: vec![done] })
+    Ok(Answer {
+        revision: revision(header),
+        passed: true,
+        results: vec![done],
+    })
 }
 
 async fn send_transaction(kv: &mut KvClient<Channel>, request: &Request) -> Result<Answer, Status> {
     let operation = |op: &Op| RequestOp {
         request: Some(match op {
-            Op::Put { key, value, lease } => request_op::Request::RequestPut(put(key, value, *lease)),
+            Op::Put { key, value, lease } => {
+                request_op::Request::RequestPut(put(key, value, *lease))
+            }
             Op::Delete(key) => request_op::Request::RequestDeleteRange(delete(key)),
-            Op::Get(_) | Op::List(_) => request_op::Request::RequestRange(range(op, request.consistency)),
+            Op::Get(_) | Op::List(_) => {
+                request_op::Request::RequestRange(range(op, request.consistency))
+            }
         }),
     };
     let message = TxnRequest {
@@ -47,7 +61,11 @@ async fn send_transaction(kv: &mut KvClient<Channel>, request: &Request) -> Resu
         failure: request.otherwise.iter().map(operation).collect(),
     };
     let response = kv.txn(message).await?.into_inner();
-    let branch = if response.succeeded { &request.then } else { &request.otherwise };
+    let branch = if response.succeeded {
+        &request.then
+    } else {
+        &request.otherwise
+    };
     let done = |(op, response): (&Op, proto::etcdserverpb::ResponseOp)| match response.response {
         Some(response_op::Response::ResponsePut(put)) => put_done(put),
         Some(response_op::Response::ResponseDeleteRange(deleted)) => deleted_done(deleted),
@@ -55,7 +73,11 @@ async fn send_transaction(kv: &mut KvClient<Channel>, request: &Request) -> Resu
         other => panic!("{op:?} was answered {other:?}"),
     };
     let results = branch.iter().zip(response.responses).map(done).collect();
-    Ok(Answer { revision: revision(response.header), passed: response.succeeded, results })
+    Ok(Answer {
+        revision: revision(response.header),
+        passed: response.succeeded,
+        results,
+    })
 }
 
 /// Returns the outcome of a request. The error shows whether the member may have executed it.
@@ -69,8 +91,13 @@ pub(crate) fn outcome(answered: Result<Answer, Status>) -> Outcome {
 
 /// Whether an error guarantees that the request has no effect, now or later.
 fn is_refusal(status: &Status) -> bool {
-    let refusals =
-        [Code::InvalidArgument, Code::OutOfRange, Code::NotFound, Code::FailedPrecondition, Code::ResourceExhausted];
+    let refusals = [
+        Code::InvalidArgument,
+        Code::OutOfRange,
+        Code::NotFound,
+        Code::FailedPrecondition,
+        Code::ResourceExhausted,
+    ];
     // Without a connection, nothing was sent.
     let unsent = status.code() == Code::Unavailable && status.message() == "tcp connect error";
     refusals.contains(&status.code()) || status.message().ends_with("too many requests") || unsent
@@ -78,48 +105,82 @@ fn is_refusal(status: &Status) -> bool {
 
 /// Returns the end of the range of a prefix.
 pub(crate) fn prefix_end(prefix: &str) -> Bytes {
-    let Some((last, rest)) = prefix.as_bytes().split_last() else { return Bytes::from_static(b"\0") };
+    let Some((last, rest)) = prefix.as_bytes().split_last() else {
+        return Bytes::from_static(b"\0");
+    };
     [rest, &[last + 1]].concat().into()
 }
 
 /// Returns the start of the range of a prefix. The empty prefix stands for all keys.
 pub(crate) fn prefix_start(prefix: &str) -> Bytes {
-    if prefix.is_empty() { Bytes::from_static(b"\0") } else { Bytes::copy_from_slice(prefix.as_bytes()) }
+    if prefix.is_empty() {
+        Bytes::from_static(b"\0")
+    } else {
+        Bytes::copy_from_slice(prefix.as_bytes())
+    }
 }
 
 pub(crate) fn event(event: mvccpb::Event) -> Event {
     let is_put = event.r#type() == mvccpb::event::EventType::Put;
     let kv = key_value(event.kv.expect("an event has a key"));
-    let (key, revision) = (kv.key.clone(), kv.mod_revision);
-    Event { key, revision, put: is_put.then_some(kv), before: event.prev_kv.map(key_value) }
+    let key = kv.key.clone();
+    let revision = kv.mod_revision;
+    Event {
+        key,
+        revision,
+        put: is_put.then_some(kv),
+        before: event.prev_kv.map(key_value),
+    }
 }
 
 fn put(key: &str, value: &str, lease: i64) -> PutRequest {
-    let (key, value) = (key.to_owned().into(), value.to_owned().into());
-    PutRequest { key, value, lease, prev_kv: true, ..PutRequest::default() }
+    let key = key.to_owned().into();
+    let value = value.to_owned().into();
+    PutRequest {
+        key,
+        value,
+        lease,
+        prev_kv: true,
+        ..PutRequest::default()
+    }
 }
 
 fn delete(key: &str) -> DeleteRangeRequest {
-    DeleteRangeRequest { key: key.to_owned().into(), prev_kv: true, ..DeleteRangeRequest::default() }
+    DeleteRangeRequest {
+        key: key.to_owned().into(),
+        prev_kv: true,
+        ..DeleteRangeRequest::default()
+    }
 }
 
 fn range(op: &Op, consistency: Consistency) -> RangeRequest {
     let serializable = consistency == Consistency::Serializable;
     let (key, range_end) = match op {
         Op::List(prefix) => (prefix_start(prefix), prefix_end(prefix)),
-        Op::Get(key) | Op::Delete(key) | Op::Put { key, .. } => (key.to_owned().into(), Bytes::new()),
+        Op::Get(key) | Op::Delete(key) | Op::Put { key, .. } => {
+            (key.to_owned().into(), Bytes::new())
+        }
     };
-    RangeRequest { key, range_end, serializable, ..RangeRequest::default() }
+    RangeRequest {
+        key,
+        range_end,
+        serializable,
+        ..RangeRequest::default()
+    }
 }
 
 fn compare(test: &Test) -> Compare {
     let (key, target, operand) = match test {
-        Test::Value(key, value) => {
-            (key, compare::CompareTarget::Value, compare::TargetUnion::Value(value.to_owned().into()))
-        }
-        Test::Created(key, revision) => {
-            (key, compare::CompareTarget::Create, compare::TargetUnion::CreateRevision(*revision))
-        }
+        Test::Value(key, value) => (
+            key,
+            compare::CompareTarget::Value,
+            compare::TargetUnion::Value(value.to_owned().into()),
+        ),
+        Test::Created(key, revision) => (
+            key,
+            compare::CompareTarget::Create,
+            compare::TargetUnion::CreateRevision(*revision),
+        ),
     };
     Compare {
         result: compare::CompareResult::Equal.into(),
@@ -140,7 +201,11 @@ fn deleted_done(deleted: DeleteRangeResponse) -> Done {
 
 fn read_done(op: &Op, read: RangeResponse) -> Done {
     let mut kvs = read.kvs.into_iter().map(key_value);
-    if matches!(op, Op::List(_)) { Done::Listed(kvs.collect()) } else { Done::Got(kvs.next()) }
+    if matches!(op, Op::List(_)) {
+        Done::Listed(kvs.collect())
+    } else {
+        Done::Got(kvs.next())
+    }
 }
 
 fn key_value(kv: mvccpb::KeyValue) -> KeyValue {

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::run::{Run, gaps, report};
 
-/// K07, K15: acknowledged writes survive, all members have the same data, and revisions continue without a gap.
+/// K07, K15: acknowledged writes survive, all members have the same data, and revisions continue
+/// without a gap.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k07_a_killed_leader_is_replaced_and_loses_nothing() {
     let mut run = Run::start("leader killed", 3, 0, &[]).await;
@@ -18,7 +19,11 @@ async fn k07_a_killed_leader_is_replaced_and_loses_nothing() {
         run.progress(50).await;
     }
     let history = run.finish().await;
-    report("leader killed", gaps(&history, &kills), Duration::from_secs(10));
+    report(
+        "leader killed",
+        gaps(&history, &kills),
+        Duration::from_secs(10),
+    );
 }
 
 /// A cluster of seven survives the loss of three leaders, one after the other.
@@ -32,7 +37,9 @@ async fn k07_seven_members_lose_three_leaders_and_no_write() {
         killed.push(leader);
         run.progress(50).await;
     }
-    killed.into_iter().for_each(|number| run.cluster.start_member(number));
+    killed
+        .into_iter()
+        .for_each(|number| run.cluster.start_member(number));
     run.progress(50).await;
     run.finish().await;
 }

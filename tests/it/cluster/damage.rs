@@ -9,24 +9,37 @@ use proto::etcdserverpb::kv_client::KvClient;
 use super::convert::{prefix_end, prefix_start};
 use super::run::Run;
 
-/// Tables above this size have many blocks. A starting member reads only the first and the last ones.
+/// Tables above this size have many blocks. A starting member reads only the first and the last
+/// ones.
 const MANY_BLOCKS: usize = 12 << 10;
 
 /// Returns the table files of a store: all files in folders with this name, at any depth.
 fn tables(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
+    let entries = fs::read_dir(folder)
+        .expect("a folder")
+        .map(|entry| entry.expect("an entry").path());
     let (folders, files): (Vec<PathBuf>, Vec<PathBuf>) = entries.partition(|path| path.is_dir());
-    let own = if folder.ends_with("tables") { files } else { Vec::new() };
-    folders.iter().flat_map(|folder| tables(folder)).chain(own).collect()
+    let own = if folder.ends_with("tables") {
+        files
+    } else {
+        Vec::new()
+    };
+    folders
+        .iter()
+        .flat_map(|folder| tables(folder))
+        .chain(own)
+        .collect()
 }
 
-/// K22, K27: a member detects damaged keys when it reads them. Then it ends, and restarts with the state of another member. This works even if it
-/// starts before the others, as after a power failure.
+/// K22, K27: a member detects damaged keys when it reads them. Then it ends, and restarts with the
+/// state of another member. This works even if it starts before the others, as after a power
+/// failure.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k22_a_member_whose_store_is_damaged_gets_that_of_another() {
     let mut run = Run::start("store damaged", 3, 0, &["--snapshot-count=2000"]).await;
     let leader = run.cluster.leader().await;
-    let (member, others) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
+    let member = (leader + 1) % 3;
+    let others = [leader, (leader + 2) % 3];
     run.flood(3_000).await;
     run.cluster.members[member].signal("TERM");
     run.cluster.members[member].ended().await;
@@ -55,16 +68,27 @@ async fn k22_a_member_whose_store_is_damaged_gets_that_of_another() {
     }
     run.cluster.members[member].ended().await;
 
-    others.iter().for_each(|other| run.cluster.members[*other].kill());
+    others
+        .iter()
+        .for_each(|other| run.cluster.members[*other].kill());
     run.cluster.start_member(member);
     asks(&run, member, 1).await;
     run.cluster.members[member].signal("TERM");
-    assert!(run.cluster.members[member].ended().await.success(), "told to stop while it asks, it does");
+    assert!(
+        run.cluster.members[member].ended().await.success(),
+        "told to stop while it asks, it does"
+    );
     run.cluster.start_member(member);
     asks(&run, member, 2).await;
-    others.iter().for_each(|other| run.cluster.start_member(*other));
-    let fetched = async || (run.cluster.members[member].has_said("fetched the state of a member") > 0).then_some(());
-    run.cluster.until("the state of another member", fetched).await;
+    others
+        .iter()
+        .for_each(|other| run.cluster.start_member(*other));
+    let fetched = async || {
+        (run.cluster.members[member].has_said("fetched the state of a member") > 0).then_some(())
+    };
+    run.cluster
+        .until("the state of another member", fetched)
+        .await;
     run.progress(50).await;
     let leader = run.cluster.leader().await;
     run.caught_up(member, leader).await;
@@ -73,7 +97,9 @@ async fn k22_a_member_whose_store_is_damaged_gets_that_of_another() {
 
 /// Waits until a member has requested the state of the others so many times.
 async fn asks(run: &Run, member: usize, times: usize) {
-    let asked =
-        async || (run.cluster.members[member].has_said("fetching that of another member") >= times).then_some(());
+    let asked = async || {
+        (run.cluster.members[member].has_said("fetching that of another member") >= times)
+            .then_some(())
+    };
     run.cluster.until("a member that asks", asked).await;
 }

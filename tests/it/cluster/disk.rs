@@ -21,8 +21,8 @@ fn mount(data: &Path, megabytes: u32) -> SmallDisk {
     disk
 }
 
-/// K28: a member with a full disk gives up leadership, and the others accept writes. If a second disk is full too, the cluster refuses only requests
-/// that need space.
+/// K28: a member with a full disk gives up leadership, and the others accept writes. If a second
+/// disk is full too, the cluster refuses only requests that need space.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root to mount small disks; `make test` runs it"]
 async fn k28_writes_go_on_while_most_members_have_room() {
@@ -30,12 +30,23 @@ async fn k28_writes_go_on_while_most_members_have_room() {
         return; // etcd ends in this case.
     }
     let mut cluster = Cluster::prepare(3, 0, &[]).await;
-    let disks: Vec<SmallDisk> = cluster.members.iter().map(|member| mount(&member.data, 160)).collect();
+    let disks: Vec<SmallDisk> = cluster
+        .members
+        .iter()
+        .map(|member| mount(&member.data, 160))
+        .collect();
     (0..3).for_each(|number| cluster.start_member(number));
     let first = cluster.leader().await;
     disks[first].fill();
-    let next = cluster.until("another leader", async || Some(cluster.leader().await).filter(|now| *now != first)).await;
-    let put = |key: &str| PutRequest { key: key.to_owned().into(), ..PutRequest::default() };
+    let next = cluster
+        .until("another leader", async || {
+            Some(cluster.leader().await).filter(|now| *now != first)
+        })
+        .await;
+    let put = |key: &str| PutRequest {
+        key: key.to_owned().into(),
+        ..PutRequest::default()
+    };
     let mut kv = KvClient::new(cluster.channel(first));
     kv.put(put("k")).await.expect("two members have room");
 
@@ -46,25 +57,44 @@ async fn k28_writes_go_on_while_most_members_have_room() {
     };
     cluster.until("a write that is refused", refused).await;
     let mut kv = KvClient::new(cluster.channel(first));
-    let delete = DeleteRangeRequest { key: "k".into(), ..DeleteRangeRequest::default() };
-    assert_eq!(kv.delete_range(delete).await.expect("a delete").into_inner().deleted, 1);
+    let delete = DeleteRangeRequest {
+        key: "k".into(),
+        ..DeleteRangeRequest::default()
+    };
+    assert_eq!(
+        kv.delete_range(delete)
+            .await
+            .expect("a delete")
+            .into_inner()
+            .deleted,
+        1
+    );
 
     disks[first].empty();
-    cluster.until("a write", async || kv.put(put("k")).await.ok()).await;
+    cluster
+        .until("a write", async || kv.put(put("k")).await.ok())
+        .await;
     disks[next].empty();
     cluster.agree().await;
     drop(cluster);
 }
 
-/// K28: a member whose log has no space ends, because it cannot keep what it would acknowledge. The others continue. When there is space again, the
-/// member returns with all its data.
+/// K28: a member whose log has no space ends, because it cannot keep what it would acknowledge. The
+/// others continue. When there is space again, the member returns with all its data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root to mount a small disk; `make test` runs it"]
 async fn k28_a_member_with_a_full_disk_ends_and_comes_back() {
     let mut cluster = Cluster::prepare(3, 0, &["--snapshot-count", "1000"]).await;
     // Only the log: if the state has no space either, the member may pause before its log is full.
     let data = &cluster.members[1].data;
-    let disk = mount(&if Program::chosen() == Program::Etcd { data.clone() } else { data.join("wal") }, 448);
+    let disk = mount(
+        &if Program::chosen() == Program::Etcd {
+            data.clone()
+        } else {
+            data.join("wal")
+        },
+        448,
+    );
     (0..3).for_each(|number| cluster.start_member(number));
     cluster.leader().await;
     let mut run = Run::of("full disk", cluster).await;
@@ -72,7 +102,8 @@ async fn k28_a_member_with_a_full_disk_ends_and_comes_back() {
     run.flood_until_ended(1).await;
     run.progress(50).await;
     disk.empty();
-    // The member receives the missing entries quickly. They are in its log before they are in its state.
+    // The member receives the missing entries quickly. They are in its log before they are in its
+    // state.
     disk.grow(1024);
     run.cluster.start_member(1);
     let leader = run.cluster.leader().await;
@@ -82,8 +113,8 @@ async fn k28_a_member_with_a_full_disk_ends_and_comes_back() {
     drop(disk);
 }
 
-/// K28: a member that cannot flush its state stops accepting entries when its queues are full. The others continue. When there is space again, the
-/// member catches up without a restart.
+/// K28: a member that cannot flush its state stops accepting entries when its queues are full. The
+/// others continue. When there is space again, the member catches up without a restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root to mount a small disk; `make test` runs it"]
 async fn k28_a_member_whose_state_has_no_space_pauses_and_catches_up() {
@@ -95,16 +126,29 @@ async fn k28_a_member_whose_state_has_no_space_pauses_and_catches_up() {
     (0..3).for_each(|number| cluster.start_member(number));
     cluster.leader().await;
     disk.fill();
-    let leader = cluster.until("another leader", async || Some(cluster.leader().await).filter(|now| *now != 1)).await;
+    let leader = cluster
+        .until("another leader", async || {
+            Some(cluster.leader().await).filter(|now| *now != 1)
+        })
+        .await;
     let mut kv = KvClient::new(cluster.channel(leader));
-    // The large values fill both memtables, and half of the log's segment. The small ones fill the queue of 1,024 commits.
+    // The large values fill both memtables, and half of the log's segment. The small ones fill the
+    // queue of 1,024 commits.
     for (count, bytes) in [(32, 1 << 20), (1_200, 1)] {
         for _ in 0..count {
-            let put = PutRequest { key: "k".into(), value: vec![0; bytes].into(), ..PutRequest::default() };
-            cluster.until("a write", async || kv.put(put.clone()).await.ok()).await;
+            let put = PutRequest {
+                key: "k".into(),
+                value: vec![0; bytes].into(),
+                ..PutRequest::default()
+            };
+            cluster
+                .until("a write", async || kv.put(put.clone()).await.ok())
+                .await;
         }
     }
-    let paused = cluster.until("the member's status", async || cluster.status(1).await).await;
+    let paused = cluster
+        .until("the member's status", async || cluster.status(1).await)
+        .await;
     assert!(paused.raft_applied_index < 100, "{paused:?}");
     disk.grow(1024);
     cluster.agree().await;

@@ -1,4 +1,5 @@
-//! Tests of `--force-new-cluster`: on a cluster that has lost its majority for ever, and on one whose majority is only paused.
+//! Tests of `--force-new-cluster`: on a cluster that has lost its majority for ever, and on one
+//! whose majority is only paused.
 
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{PutRequest, RangeRequest, RangeResponse};
@@ -10,19 +11,37 @@ const FORCE: &str = "--force-new-cluster";
 
 /// Writes through a member. Repeats the write until the member accepts it.
 async fn put(cluster: &Cluster, at: usize, key: &str) {
-    let put = PutRequest { key: key.to_owned().into(), ..PutRequest::default() };
-    let written = async || KvClient::new(cluster.channel(at)).put(put.clone()).await.ok().map(drop);
+    let put = PutRequest {
+        key: key.to_owned().into(),
+        ..PutRequest::default()
+    };
+    let written = async || {
+        KvClient::new(cluster.channel(at))
+            .put(put.clone())
+            .await
+            .ok()
+            .map(drop)
+    };
     cluster.until("a write", written).await;
 }
 
 /// Reads through a member. Repeats the read until the member answers.
 async fn read(cluster: &Cluster, at: usize, key: &str) -> RangeResponse {
-    let read = RangeRequest { key: key.to_owned().into(), ..RangeRequest::default() };
-    let answered = async || KvClient::new(cluster.channel(at)).range(read.clone()).await.ok();
+    let read = RangeRequest {
+        key: key.to_owned().into(),
+        ..RangeRequest::default()
+    };
+    let answered = async || {
+        KvClient::new(cluster.channel(at))
+            .range(read.clone())
+            .await
+            .ok()
+    };
     cluster.until("a read", answered).await.into_inner()
 }
 
-/// The flag can stay in a unit file, because it works only once. The other members join without a command.
+/// The flag can stay in a unit file, because it works only once. The other members join without a
+/// command.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_member_goes_on_alone_once_and_only_while_there_is_no_majority() {
     if Program::chosen() == Program::Etcd {
@@ -35,7 +54,12 @@ async fn one_member_goes_on_alone_once_and_only_while_there_is_no_majority() {
     cluster.flags.push(FORCE.to_owned());
     cluster.start_member(0);
     assert!(!cluster.members[0].ended().await.success());
-    assert_eq!(cluster.members[0].has_said("the cluster is not lost"), 1, "{}", cluster.members[0].said());
+    assert_eq!(
+        cluster.members[0].has_said("the cluster is not lost"),
+        1,
+        "{}",
+        cluster.members[0].said()
+    );
 
     cluster.flags.pop();
     for number in [1, 2] {
@@ -49,7 +73,10 @@ async fn one_member_goes_on_alone_once_and_only_while_there_is_no_majority() {
     }
     let found = read(&cluster, 2, "k").await;
     assert_eq!(found.count, 1);
-    assert!(found.header.expect("a header").revision > 1_000_000_000, "no revision that clients have seen comes back");
+    assert!(
+        found.header.expect("a header").revision > 1_000_000_000,
+        "no revision that clients have seen comes back"
+    );
 
     cluster.members[0].kill();
     cluster.start_member(0);
@@ -76,13 +103,22 @@ async fn a_member_that_went_on_alone_stops_when_its_former_cluster_is_back() {
     for number in [1, 2] {
         cluster.members[number].signal("CONT");
     }
-    assert!(cluster.members[0].ended().await.success(), "a service manager must not start it again");
+    assert!(
+        cluster.members[0].ended().await.success(),
+        "a service manager must not start it again"
+    );
     assert!(cluster.members[0].has_said("the former cluster of this member is alive") > 0);
 
     cluster.flags.pop();
     std::fs::remove_dir_all(&cluster.members[0].data).expect("a folder of its own");
     cluster.start_member(0);
     cluster.votes(0).await;
-    assert_eq!([read(&cluster, 0, "k").await.count, read(&cluster, 0, "alone").await.count], [1, 0]);
+    assert_eq!(
+        [
+            read(&cluster, 0, "k").await.count,
+            read(&cluster, 0, "alone").await.count
+        ],
+        [1, 0]
+    );
     cluster.agree().await;
 }

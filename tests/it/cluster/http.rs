@@ -14,7 +14,13 @@ pub(crate) struct Reply {
 }
 
 /// Sends one request to `http://HOST:PORT` and reads its answer to the end.
-pub(crate) async fn request(base: &str, method: &str, path: &str, headers: &str, body: &str) -> std::io::Result<Reply> {
+pub(crate) async fn request(
+    base: &str,
+    method: &str,
+    path: &str,
+    headers: &str,
+    body: &str,
+) -> std::io::Result<Reply> {
     let answer = exchange(base, method, path, headers, body).await?;
     parse(&answer).ok_or_else(|| std::io::Error::other("not an answer of HTTP"))
 }
@@ -50,6 +56,10 @@ fn parse(answer: &str) -> Option<Reply> {
     let (head, body) = answer.split_once("\r\n\r\n")?;
     let status = head.split(' ').nth(1)?.parse().ok()?;
     // If a member dies during its answer, the document is incomplete. Then this returns none.
-    let body = if body.is_empty() { Value::Null } else { serde_json::from_str(body).ok()? };
+    let body = if body.is_empty() {
+        Value::Null
+    } else {
+        serde_json::from_str(body).ok()?
+    };
     Some(Reply { status, body })
 }

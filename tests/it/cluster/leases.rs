@@ -27,12 +27,20 @@ async fn grant(cluster: &Cluster, at: usize, id: i64) {
 /// Renews a lease at a member. Returns its new TTL in seconds, or 0 if the lease has ended.
 async fn renew(cluster: &Cluster, at: usize, id: i64) -> Option<i64> {
     let mut leases = LeaseClient::new(cluster.channel(at));
-    let answers = leases.lease_keep_alive(tokio_stream::once(LeaseKeepAliveRequest { id })).await;
-    answers.ok()?.into_inner().message().await.ok()?.map(|answer| answer.ttl)
+    let answers = leases
+        .lease_keep_alive(tokio_stream::once(LeaseKeepAliveRequest { id }))
+        .await;
+    answers
+        .ok()?
+        .into_inner()
+        .message()
+        .await
+        .ok()?
+        .map(|answer| answer.ttl)
 }
 
-/// K05: a leader is paused while its clock for a lease runs, and other members renew the lease. When the old leader runs again, the lease has expired
-/// by its clock. The lease must stay valid.
+/// K05: a leader is paused while its clock for a lease runs, and other members renew the lease.
+/// When the old leader runs again, the lease has expired by its clock. The lease must stay valid.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k05_a_leader_of_yesterday_ends_no_lease_that_was_renewed() {
     let cluster = Cluster::start(3, 0, &[]).await;
@@ -48,39 +56,70 @@ async fn k05_a_leader_of_yesterday_ends_no_lease_that_was_renewed() {
     while paused.elapsed() < TTL + TTL / 2 {
         ticks.tick().await;
         for lease in 1..=3 {
-            let renewed = cluster.until("a renewal", async || renew(&cluster, others[0], lease).await).await;
+            let renewed = cluster
+                .until("a renewal", async || {
+                    renew(&cluster, others[0], lease).await
+                })
+                .await;
             assert!(renewed > 0, "lease {lease} is gone while it is renewed");
         }
     }
     cluster.members[old].signal("CONT");
     // By then the old leader has finished its pending work.
-    let back = async || cluster.status(old).await.filter(|status| status.leader != 0);
+    let back = async || {
+        cluster
+            .status(old)
+            .await
+            .filter(|status| status.leader != 0)
+    };
     cluster.until("the old leader as a follower", back).await;
     for _ in 0..4 {
         tokio::time::sleep(TTL / 12).await;
         for lease in 1..=3 {
-            let renewed = cluster.until("a renewal", async || renew(&cluster, others[1], lease).await).await;
+            let renewed = cluster
+                .until("a renewal", async || {
+                    renew(&cluster, others[1], lease).await
+                })
+                .await;
             assert!(renewed > 0, "a deposed leader ended lease {lease}");
         }
     }
 }
 
-/// A leader without a recent confirmation by its followers may have a successor. So it renews nothing.
+/// A leader without a recent confirmation by its followers may have a successor. So it renews
+/// nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_not_confirmed_renews_nothing() {
     let cluster = Cluster::start(3, 0, &[]).await;
     let leader = cluster.leader().await;
     grant(&cluster, leader, 1).await;
-    let renewed = async || tokio::time::timeout(TTL / 12, renew(&cluster, leader, 1)).await.ok().flatten();
+    let renewed = async || {
+        tokio::time::timeout(TTL / 12, renew(&cluster, leader, 1))
+            .await
+            .ok()
+            .flatten()
+    };
     cluster.until("a renewal", renewed).await;
     let followers: Vec<usize> = (0..3).filter(|number| *number != leader).collect();
-    followers.iter().for_each(|number| cluster.members[*number].signal("STOP"));
+    followers
+        .iter()
+        .for_each(|number| cluster.members[*number].signal("STOP"));
     // Its last confirmation stays valid for a moment.
-    cluster.until("the end of that", async || renewed().await.is_none().then_some(())).await;
+    cluster
+        .until("the end of that", async || {
+            renewed().await.is_none().then_some(())
+        })
+        .await;
     for _ in 0..5 {
-        assert_eq!(renewed().await, None, "there may be a new leader, which may have ended the lease");
+        assert_eq!(
+            renewed().await,
+            None,
+            "there may be a new leader, which may have ended the lease"
+        );
     }
-    followers.iter().for_each(|number| cluster.members[*number].signal("CONT"));
+    followers
+        .iter()
+        .for_each(|number| cluster.members[*number].signal("CONT"));
     cluster.until("an answer", renewed).await;
 }
 
@@ -94,7 +133,9 @@ async fn a_follower_that_is_behind_renews_by_the_present_roles() {
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
     let post = async |at: usize, path: &str, headers: &str, body: &str| {
-        request(&cluster.members[at].client_url, "POST", path, headers, body).await.expect("an answer")
+        request(&cluster.members[at].client_url, "POST", path, headers, body)
+            .await
+            .expect("an answer")
     };
     let ann = r#"{"name":"ann","password":"secret"}"#;
     for (path, body) in [
@@ -104,28 +145,88 @@ async fn a_follower_that_is_behind_renews_by_the_present_roles() {
         ("user/grant", r#"{"user":"ann","role":"root"}"#),
         ("enable", "{}"),
     ] {
-        assert_eq!(post(leader, &format!("/v3/auth/{path}"), "", body).await.status, 200, "{path}");
+        assert_eq!(
+            post(leader, &format!("/v3/auth/{path}"), "", body)
+                .await
+                .status,
+            200,
+            "{path}"
+        );
     }
     let login = post(leader, "/v3/auth/authenticate", "", ann).await.body;
-    let token = format!("Authorization: Bearer {}\r\n", login["token"].as_str().expect("a token"));
-    let session = post(leader, "/v1/sessions", &token, r#"{"ttl":"10m"}"#).await.body;
-    let keepalive = format!("/v1/sessions/{}/keepalive", session["id"].as_str().expect("an id"));
+    let token = format!(
+        "Authorization: Bearer {}\r\n",
+        login["token"].as_str().expect("a token")
+    );
+    let session = post(leader, "/v1/sessions", &token, r#"{"ttl":"10m"}"#)
+        .await
+        .body;
+    let keepalive = format!(
+        "/v1/sessions/{}/keepalive",
+        session["id"].as_str().expect("an id")
+    );
     let status = async || post(follower, &keepalive, &token, "{}").await.status;
-    cluster.until("a renewal", async || (status().await == 200).then_some(())).await;
+    cluster
+        .until("a renewal", async || (status().await == 200).then_some(()))
+        .await;
     cluster.network.close_port(follower, leader);
-    assert_eq!(post(leader, "/v3/auth/user/revoke", &token, r#"{"name":"ann","role":"root"}"#).await.status, 200);
-    assert_ne!(tokio::time::timeout(TTL / 12, status()).await.ok(), Some(200));
+    assert_eq!(
+        post(
+            leader,
+            "/v3/auth/user/revoke",
+            &token,
+            r#"{"name":"ann","role":"root"}"#
+        )
+        .await
+        .status,
+        200
+    );
+    assert_ne!(
+        tokio::time::timeout(TTL / 12, status()).await.ok(),
+        Some(200)
+    );
     cluster.network.heal();
-    cluster.until("a refusal", async || (status().await == 403).then_some(())).await;
+    cluster
+        .until("a refusal", async || (status().await == 403).then_some(()))
+        .await;
 
-    let login = post(leader, "/v3/auth/authenticate", "", r#"{"name":"root","password":"secret"}"#).await.body;
-    let root = format!("Authorization: Bearer {}\r\n", login["token"].as_str().expect("a token"));
-    cluster.network.set(leader, follower, Condition::Late(Duration::from_millis(100)));
-    assert_eq!(post(leader, "/v3/auth/user/grant", &root, r#"{"user":"ann","role":"root"}"#).await.status, 200);
-    assert_eq!(status().await, 200, "the follower catches up before it refuses");
+    let login = post(
+        leader,
+        "/v3/auth/authenticate",
+        "",
+        r#"{"name":"root","password":"secret"}"#,
+    )
+    .await
+    .body;
+    let root = format!(
+        "Authorization: Bearer {}\r\n",
+        login["token"].as_str().expect("a token")
+    );
+    cluster.network.set(
+        leader,
+        follower,
+        Condition::Late(Duration::from_millis(100)),
+    );
+    assert_eq!(
+        post(
+            leader,
+            "/v3/auth/user/grant",
+            &root,
+            r#"{"user":"ann","role":"root"}"#
+        )
+        .await
+        .status,
+        200
+    );
+    assert_eq!(
+        status().await,
+        200,
+        "the follower catches up before it refuses"
+    );
 }
 
-/// The follower still reaches the leader, which does not check the caller of a change of the membership.
+/// The follower still reaches the leader, which does not check the caller of a change of the
+/// membership.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_former_root_changes_no_member_at_a_follower_that_is_behind() {
     if Program::chosen() == Program::Etcd {
@@ -135,9 +236,15 @@ async fn a_former_root_changes_no_member_at_a_follower_that_is_behind() {
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
     let post = async |at: usize, path: &str, headers: &str, body: &str| {
-        request(&cluster.members[at].client_url, "POST", &format!("/v3/{path}"), headers, body)
-            .await
-            .expect("an answer")
+        request(
+            &cluster.members[at].client_url,
+            "POST",
+            &format!("/v3/{path}"),
+            headers,
+            body,
+        )
+        .await
+        .expect("an answer")
     };
     let ann = r#"{"name":"ann","password":"secret"}"#;
     for (path, body) in [
@@ -150,16 +257,41 @@ async fn a_former_root_changes_no_member_at_a_follower_that_is_behind() {
         assert_eq!(post(leader, path, "", body).await.status, 200, "{path}");
     }
     let login = post(leader, "auth/authenticate", "", ann).await.body;
-    let token = format!("Authorization: {}\r\n", login["token"].as_str().expect("a token"));
-    let read = async || post(follower, "kv/range", &token, r#"{"key":"YQ=="}"#).await.status;
-    cluster.until("the follower has applied all", async || (read().await == 200).then_some(())).await;
+    let token = format!(
+        "Authorization: {}\r\n",
+        login["token"].as_str().expect("a token")
+    );
+    let read = async || {
+        post(follower, "kv/range", &token, r#"{"key":"YQ=="}"#)
+            .await
+            .status
+    };
+    cluster
+        .until("the follower has applied all", async || {
+            (read().await == 200).then_some(())
+        })
+        .await;
     cluster.network.close_port(follower, leader);
-    assert_eq!(post(leader, "auth/user/revoke", &token, r#"{"name":"ann","role":"root"}"#).await.status, 200);
+    assert_eq!(
+        post(
+            leader,
+            "auth/user/revoke",
+            &token,
+            r#"{"name":"ann","role":"root"}"#
+        )
+        .await
+        .status,
+        200
+    );
     let learner = r#"{"peerURLs":["http://127.0.0.1:1"],"isLearner":true}"#;
     let add = async || post(follower, "cluster/member/add", &token, learner).await;
     assert_eq!(add().await.body["message"], "etcdserver: no leader");
     cluster.network.heal();
-    cluster.until("a refusal", async || (add().await.status == 403).then_some(())).await;
+    cluster
+        .until("a refusal", async || {
+            (add().await.status == 403).then_some(())
+        })
+        .await;
     let members = post(leader, "cluster/member/list", &token, "{}").await.body;
     assert_eq!(members["members"].as_array().expect("members").len(), 3);
 }
@@ -172,39 +304,73 @@ async fn a_follower_that_cannot_catch_up_refuses_a_newer_json_web_token() {
     }
     let secret = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(secret.path(), "a secret").expect("written");
-    let tokens = format!("--auth-token=jwt,sign-method=HS256,priv-key={}", secret.path().display());
+    let tokens = format!(
+        "--auth-token=jwt,sign-method=HS256,priv-key={}",
+        secret.path().display()
+    );
     let cluster = Cluster::start(3, 0, &[CALM, &tokens]).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
     let post = async |at: usize, path: &str, headers: &str, body: &str| {
-        request(&cluster.members[at].client_url, "POST", &format!("/v3/{path}"), headers, body)
-            .await
-            .expect("an answer")
+        request(
+            &cluster.members[at].client_url,
+            "POST",
+            &format!("/v3/{path}"),
+            headers,
+            body,
+        )
+        .await
+        .expect("an answer")
     };
     let root = r#"{"name":"root","password":"secret"}"#;
-    for (path, body) in
-        [("auth/user/add", root), ("auth/user/grant", r#"{"user":"root","role":"root"}"#), ("auth/enable", "{}")]
-    {
+    for (path, body) in [
+        ("auth/user/add", root),
+        ("auth/user/grant", r#"{"user":"root","role":"root"}"#),
+        ("auth/enable", "{}"),
+    ] {
         assert_eq!(post(leader, path, "", body).await.status, 200, "{path}");
     }
     let log_in = async || {
         let login = post(leader, "auth/authenticate", "", root).await.body;
-        format!("Authorization: {}\r\n", login["token"].as_str().expect("a token"))
+        format!(
+            "Authorization: {}\r\n",
+            login["token"].as_str().expect("a token")
+        )
     };
-    let read =
-        async |token: &str| post(follower, "kv/range", token, r#"{"key":"YQ==","serializable":true}"#).await.status;
+    let read = async |token: &str| {
+        post(
+            follower,
+            "kv/range",
+            token,
+            r#"{"key":"YQ==","serializable":true}"#,
+        )
+        .await
+        .status
+    };
     let token = log_in().await;
-    cluster.until("the follower has applied all", async || (read("").await != 200).then_some(())).await;
+    cluster
+        .until("the follower has applied all", async || {
+            (read("").await != 200).then_some(())
+        })
+        .await;
     assert_eq!(read(&token).await, 200);
     cluster.network.close_port(follower, leader);
-    assert_eq!(post(leader, "auth/role/add", &token, r#"{"name":"r"}"#).await.status, 200);
+    assert_eq!(
+        post(leader, "auth/role/add", &token, r#"{"name":"r"}"#)
+            .await
+            .status,
+        200
+    );
     let token = log_in().await;
     assert_eq!(read(&token).await, 401);
     cluster.network.heal();
-    cluster.until("a read", async || (read(&token).await == 200).then_some(())).await;
+    cluster
+        .until("a read", async || (read(&token).await == 200).then_some(()))
+        .await;
 }
 
-/// K32: the leader changes twice during each TTL of a lease. Without renewals, the lease ends within twice its TTL.
+/// K32: the leader changes twice during each TTL of a lease. Without renewals, the lease ends
+/// within twice its TTL.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k32_a_lease_ends_although_the_leader_changes_all_the_time() {
     if Program::chosen() == Program::Etcd {
@@ -220,7 +386,9 @@ async fn k32_a_lease_ends_although_the_leader_changes_all_the_time() {
         ticks.tick().await;
         cluster.hand_over((cluster.leader().await + 1) % 3).await;
         let ask = LeaseTimeToLiveRequest { id, keys: false };
-        let left = LeaseClient::new(cluster.channel(0)).lease_time_to_live(ask).await;
+        let left = LeaseClient::new(cluster.channel(0))
+            .lease_time_to_live(ask)
+            .await;
         if left.is_ok_and(|left| left.into_inner().ttl < 0) {
             break granted.elapsed();
         }
@@ -228,5 +396,8 @@ async fn k32_a_lease_ends_although_the_leader_changes_all_the_time() {
     };
     assert!(ended >= TTL, "the lease ended after {ended:?}");
     // The leader checks the lease only twice during its TTL, and an election may delay one check.
-    assert!(ended <= 2 * TTL + TTL / 2 + Duration::from_secs(1), "the lease ended after {ended:?}");
+    assert!(
+        ended <= 2 * TTL + TTL / 2 + Duration::from_secs(1),
+        "the lease ended after {ended:?}"
+    );
 }

@@ -15,17 +15,24 @@ use super::run::Run;
 /// Returns all alarms that a member lists.
 async fn alarms(cluster: &Cluster, member: usize) -> Vec<AlarmMember> {
     let listed = async || {
-        let list = cluster.maintenance(member).alarm(AlarmRequest::default()).await.ok()?;
+        let list = cluster
+            .maintenance(member)
+            .alarm(AlarmRequest::default())
+            .await
+            .ok()?;
         Some(list.into_inner().alarms)
     };
     cluster.until("a list of alarms", listed).await
 }
 
-/// Members compare their data every second under load, and one compares it before it serves. No member reports a
-/// difference.
+/// Members compare their data every second under load, and one compares it before it serves. No
+/// member reports a difference.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_that_hold_the_same_raise_no_alarm() {
-    let flags = ["--experimental-corrupt-check-time=1s", "--experimental-initial-corrupt-check"];
+    let flags = [
+        "--experimental-corrupt-check-time=1s",
+        "--experimental-initial-corrupt-check",
+    ];
     let mut run = Run::start("members compared", 3, 0, &flags).await;
     run.sleep(Duration::from_secs(3)).await;
     let leader = run.cluster.leader().await;
@@ -47,23 +54,35 @@ async fn every_member_tells_how_all_are_doing() {
     }
     let mut cluster = Cluster::start(3, 0, &[]).await;
     let leader = cluster.leader().await;
-    let (asked, lost) = ((leader + 1) % 3, (leader + 2) % 3);
+    let asked = (leader + 1) % 3;
+    let lost = (leader + 2) % 3;
     let count = |known: &Value, is_so: fn(&Value) -> bool| {
-        known["members"].as_array().map_or(0, |members| members.iter().filter(|member| is_so(member)).count())
+        known["members"].as_array().map_or(0, |members| {
+            members.iter().filter(|member| is_so(member)).count()
+        })
     };
     let all_report = async || {
         let known = cluster.known(asked).await?;
         (count(&known, |member| member["started_at"].is_string()) == 3).then_some(known)
     };
     let known = cluster.until("reports of all members", all_report).await;
-    assert_eq!(count(&known, |member| member["round_trip"].is_string()), 2, "to the others: {known}");
+    assert_eq!(
+        count(&known, |member| member["round_trip"].is_string()),
+        2,
+        "to the others: {known}"
+    );
     assert!(known["leader_since"].is_string(), "{known}");
     let traffic_of_all = async || {
         let url = &cluster.members[asked].client_url;
-        let traffic = request(url, "GET", "/v1/cluster/traffic", "", "").await.ok()?.body;
+        let traffic = request(url, "GET", "/v1/cluster/traffic", "", "")
+            .await
+            .ok()?
+            .body;
         (traffic["members"].as_array()?.len() == 3).then_some(())
     };
-    cluster.until("the traffic of all members", traffic_of_all).await;
+    cluster
+        .until("the traffic of all members", traffic_of_all)
+        .await;
 
     cluster.members[lost].kill();
     let misses_one = async || {
@@ -71,10 +90,15 @@ async fn every_member_tells_how_all_are_doing() {
         (count(&known, |member| member["silent_since"].is_string()) == 1).then_some(known)
     };
     let known = cluster.until("a member that is silent", misses_one).await;
-    assert_eq!(count(&known, |member| member["answers"] == true), 2, "{known}");
+    assert_eq!(
+        count(&known, |member| member["answers"] == true),
+        2,
+        "{known}"
+    );
 }
 
-/// If the quota is used up, every member refuses writes. A deletion through another member makes them possible again.
+/// If the quota is used up, every member refuses writes. A deletion through another member makes
+/// them possible again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quota_holds_for_all_members_until_there_is_space() {
     if matches!(Program::chosen(), Program::Etcd) {
@@ -97,17 +121,40 @@ async fn a_quota_holds_for_all_members_until_there_is_space() {
             Err(status) => panic!("put {number}: {status}"),
         }
     };
-    assert_eq!((refused.message(), number), ("etcdserver: mvcc: database space exceeded", 19));
+    assert_eq!(
+        (refused.message(), number),
+        ("etcdserver: mvcc: database space exceeded", 19)
+    );
     for member in 0..3 {
         assert_eq!(alarms(&cluster, member).await.len(), 1);
-        let small = PutRequest { key: "small".into(), ..PutRequest::default() };
+        let small = PutRequest {
+            key: "small".into(),
+            ..PutRequest::default()
+        };
         let answer = KvClient::new(cluster.channel(member)).put(small).await;
-        assert_eq!(answer.expect_err("no space").code(), Code::ResourceExhausted, "member {member}");
+        assert_eq!(
+            answer.expect_err("no space").code(),
+            Code::ResourceExhausted,
+            "member {member}"
+        );
     }
-    let all = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), ..DeleteRangeRequest::default() };
-    KvClient::new(cluster.channel(1)).delete_range(all).await.expect("a delete makes space");
-    cluster.until("the end of the alarm", async || alarms(&cluster, 2).await.is_empty().then_some(())).await;
+    let all = DeleteRangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        ..DeleteRangeRequest::default()
+    };
+    KvClient::new(cluster.channel(1))
+        .delete_range(all)
+        .await
+        .expect("a delete makes space");
+    cluster
+        .until("the end of the alarm", async || {
+            alarms(&cluster, 2).await.is_empty().then_some(())
+        })
+        .await;
     // Another member may learn of it a moment later.
-    cluster.until("a put", async || kv.put(put(0)).await.ok()).await;
+    cluster
+        .until("a put", async || kv.put(put(0)).await.ok())
+        .await;
     cluster.agree().await;
 }

@@ -1,4 +1,5 @@
-//! One member of a cluster: its process, addresses and data, and the ways to start, stop and signal it.
+//! One member of a cluster: its process, addresses and data, and the ways to start, stop and signal
+//! it.
 
 use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
@@ -25,14 +26,21 @@ pub(crate) struct Member {
     /// The program, if it differs from the one under test.
     pub(crate) program: Option<PathBuf>,
     log: PathBuf,
-    /// Number of worker threads. Machines for tests have few cores, and a single thread would hide races.
+    /// Number of worker threads. Machines for tests have few cores, and a single thread would hide
+    /// races.
     workers: [(&'static str, String); 1],
     process: Option<Child>,
 }
 
 impl Member {
-    /// Returns a member that does not run yet, with its number in the network and the scheme of its peer URLs.
-    pub(crate) fn new(number: usize, folder: &Path, network: &Network, scheme: &'static str) -> Self {
+    /// Returns a member that does not run yet, with its number in the network and the scheme of its
+    /// peer URLs.
+    pub(crate) fn new(
+        number: usize,
+        folder: &Path,
+        network: &Network,
+        scheme: &'static str,
+    ) -> Self {
         let peer_port = free_port();
         let peer_url = format!("{scheme}://127.0.0.1:{}", network.open(number, peer_port));
         Self {
@@ -49,25 +57,49 @@ impl Member {
         }
     }
 
-    /// Gives the member a new address for peers, which it uses after its next start. `number` is that of the member in the network.
+    /// Gives the member a new address for peers, which it uses after its next start. `number` is
+    /// that of the member in the network.
     pub(crate) fn move_peers(&mut self, number: usize, network: &Network) {
         self.peer_port = free_port();
-        self.peer_url = format!("{}://127.0.0.1:{}", self.scheme, network.open(number, self.peer_port));
+        self.peer_url = format!(
+            "{}://127.0.0.1:{}",
+            self.scheme,
+            network.open(number, self.peer_port)
+        );
     }
 
     /// Starts the process, and does not wait until it serves.
     pub(crate) fn start(&mut self, cluster: &str, state: &str, flags: &[String]) -> u32 {
         assert!(self.process.is_none(), "{} runs already", self.name);
-        let said =
-            OpenOptions::new().create(true).append(true).open(&self.log).expect("a file for what the member says");
-        let mut command = self.program.as_ref().map_or_else(|| Program::chosen().command(), Command::new);
+        let said = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(&self.log)
+            .expect("a file for what the member says");
+        let mut command = self
+            .program
+            .as_ref()
+            .map_or_else(|| Program::chosen().command(), Command::new);
         let process = command
             .args(["--name", &self.name, "--data-dir"])
             .arg(&self.data)
-            .args(["--listen-client-urls", &self.client_url, "--advertise-client-urls", &self.client_url])
-            .args(["--listen-peer-urls", &format!("{}://127.0.0.1:{}", self.scheme, self.peer_port)])
+            .args([
+                "--listen-client-urls",
+                &self.client_url,
+                "--advertise-client-urls",
+                &self.client_url,
+            ])
+            .args([
+                "--listen-peer-urls",
+                &format!("{}://127.0.0.1:{}", self.scheme, self.peer_port),
+            ])
             .args(["--initial-advertise-peer-urls", &self.peer_url])
-            .args(["--initial-cluster", cluster, "--initial-cluster-state", state])
+            .args([
+                "--initial-cluster",
+                cluster,
+                "--initial-cluster-state",
+                state,
+            ])
             .args(flags)
             .envs(self.workers.clone())
             .stdin(Stdio::null())
@@ -93,8 +125,19 @@ impl Member {
 
     /// Sends a signal by name.
     pub(crate) fn signal(&self, signal: &str) {
-        let pid = self.process.as_ref().expect("a running member").id().to_string();
-        assert!(Command::new("kill").args([&format!("-{signal}"), &pid]).status().expect("kill runs").success());
+        let pid = self
+            .process
+            .as_ref()
+            .expect("a running member")
+            .id()
+            .to_string();
+        assert!(
+            Command::new("kill")
+                .args([&format!("-{signal}"), &pid])
+                .status()
+                .expect("kill runs")
+                .success()
+        );
         // On a busy machine, the other threads go on until the first one has received the signal.
         while signal == "STOP" && !is_stopped(&pid) {
             std::thread::yield_now();
@@ -104,7 +147,10 @@ impl Member {
     /// Whether the process has ended by itself.
     pub(crate) fn has_ended(&mut self) -> bool {
         let process = self.process.as_mut().expect("a running member");
-        process.try_wait().expect("a process of our own can be awaited").is_some()
+        process
+            .try_wait()
+            .expect("a process of our own can be awaited")
+            .is_some()
     }
 
     /// Waits until the process has ended by itself. Returns its exit status.
@@ -113,17 +159,27 @@ impl Member {
         let mut ticks = tokio::time::interval(Duration::from_millis(5));
         for _ in 0..PATIENCE.as_millis() / 5 {
             ticks.tick().await;
-            if let Some(status) = process.try_wait().expect("a process of our own can be awaited") {
+            if let Some(status) = process
+                .try_wait()
+                .expect("a process of our own can be awaited")
+            {
                 return status;
             }
         }
         let _ = process.kill();
-        panic!("{} did not end within {PATIENCE:?}:\n{}", self.name, self.said());
+        panic!(
+            "{} did not end within {PATIENCE:?}:\n{}",
+            self.name,
+            self.said()
+        );
     }
 
     /// Returns how often a text is in the member's log, since its first start.
     pub(crate) fn has_said(&self, what: &str) -> usize {
-        std::fs::read_to_string(&self.log).unwrap_or_default().matches(what).count()
+        std::fs::read_to_string(&self.log)
+            .unwrap_or_default()
+            .matches(what)
+            .count()
     }
 
     /// Returns the end of the member's log.
@@ -146,7 +202,13 @@ impl Drop for Member {
 /// Whether every thread of a process has stopped.
 fn is_stopped(pid: &str) -> bool {
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("a running process");
-    let mut states = threads.map(|thread| std::fs::read_to_string(thread.expect("a thread").path().join("stat")));
+    let mut states = threads
+        .map(|thread| std::fs::read_to_string(thread.expect("a thread").path().join("stat")));
     // The state follows the name of the thread, which is in parentheses.
-    states.all(|stat| stat.is_ok_and(|stat| stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('T'))))
+    states.all(|stat| {
+        stat.is_ok_and(|stat| {
+            stat.rsplit_once(") ")
+                .is_some_and(|(_, rest)| rest.starts_with('T'))
+        })
+    })
 }

@@ -5,7 +5,9 @@ use std::time::Duration;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use proto::etcdserverpb::{HashKvRequest, MoveLeaderRequest, RangeRequest, StatusRequest, StatusResponse};
+use proto::etcdserverpb::{
+    HashKvRequest, MoveLeaderRequest, RangeRequest, StatusRequest, StatusResponse,
+};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -20,13 +22,15 @@ use super::program::Program;
 /// Time limit for a state that a test waits for. It is far longer than necessary.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Long election timeout, for tests whose leader must stay although the machine does other work for four seconds.
+/// Long election timeout, for tests whose leader must stay although the machine does other work for
+/// four seconds.
 pub(crate) const CALM: &str = "--election-timeout=9000";
 
 /// Timeout of one request. The tests repeat requests after it.
 const ANSWER: Duration = Duration::from_secs(8);
 
-/// Number of clusters that run at the same time. Clusters mostly wait for timers, so four of them leave two cores idle now and then.
+/// Number of clusters that run at the same time. Clusters mostly wait for timers, so four of them
+/// leave two cores idle now and then.
 static PLACES: Semaphore = Semaphore::const_new(4);
 
 /// Members, the network between them, and the folder with their data.
@@ -40,43 +44,78 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `size` members and waits until they have a leader. `spare` more members exist and do not run yet.
+    /// Starts `size` members and waits until they have a leader. `spare` more members exist and do
+    /// not run yet.
     pub(crate) async fn start(size: usize, spare: usize, flags: &[&str]) -> Self {
         let mut cluster = Self::prepare(size, spare, flags).await;
         for number in 0..size {
             cluster.start_member(number);
         }
         cluster.leader().await;
-        let alarms: usize = cluster.members.iter().map(|member| member.has_said("lost their data")).sum();
-        assert_eq!(alarms, 0, "a new cluster reports a loss\n{}", cluster.said());
+        let alarms: usize = cluster
+            .members
+            .iter()
+            .map(|member| member.has_said("lost their data"))
+            .sum();
+        assert_eq!(
+            alarms,
+            0,
+            "a new cluster reports a loss\n{}",
+            cluster.said()
+        );
         cluster
     }
 
-    /// Returns a cluster whose members do not run yet, for tests that change something first. Members use TLS between each other if a flag is about
-    /// that.
+    /// Returns a cluster whose members do not run yet, for tests that change something first.
+    /// Members use TLS between each other if a flag is about that.
     pub(crate) async fn prepare(size: usize, spare: usize, flags: &[&str]) -> Self {
-        let place = PLACES.acquire().await.expect("the semaphore is never closed");
+        let place = PLACES
+            .acquire()
+            .await
+            .expect("the semaphore is never closed");
         let folder = tempfile::tempdir().expect("a temporary folder");
         let network = Network::new();
-        let is_about_tls = |flag: &&str| flag.starts_with("--peer-") || flag.starts_with("--cluster-secret-");
-        let scheme = if flags.iter().any(is_about_tls) { "https" } else { "http" };
-        let members: Vec<Member> =
-            (0..size + spare).map(|number| Member::new(number, folder.path(), &network, scheme)).collect();
-        let initial: Vec<String> =
-            members[..size].iter().map(|member| format!("{}={}", member.name, member.peer_url)).collect();
+        let is_about_tls =
+            |flag: &&str| flag.starts_with("--peer-") || flag.starts_with("--cluster-secret-");
+        let scheme = if flags.iter().any(is_about_tls) {
+            "https"
+        } else {
+            "http"
+        };
+        let members: Vec<Member> = (0..size + spare)
+            .map(|number| Member::new(number, folder.path(), &network, scheme))
+            .collect();
+        let initial: Vec<String> = members[..size]
+            .iter()
+            .map(|member| format!("{}={}", member.name, member.peer_url))
+            .collect();
         let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
-        Self { members, network, flags, initial: initial.join(","), _folder: folder, _place: place }
+        Self {
+            members,
+            network,
+            flags,
+            initial: initial.join(","),
+            _folder: folder,
+            _place: place,
+        }
     }
 
-    /// Starts a member with the list of the first members. The member is one of these, has data already, or joins by itself.
+    /// Starts a member with the list of the first members. The member is one of these, has data
+    /// already, or joins by itself.
     pub(crate) fn start_member(&mut self, number: usize) {
         let pid = self.members[number].start(&self.initial.clone(), "new", &self.flags);
         self.network.is(number, pid);
     }
 
-    /// Starts a member that an operator has added to the running cluster. Its list has the addresses of the members `others`.
+    /// Starts a member that an operator has added to the running cluster. Its list has the
+    /// addresses of the members `others`.
     pub(crate) fn join_member(&mut self, number: usize, others: &[usize]) {
-        let named = |number: &usize| format!("{}={}", self.members[*number].name, self.members[*number].peer_url);
+        let named = |number: &usize| {
+            format!(
+                "{}={}",
+                self.members[*number].name, self.members[*number].peer_url
+            )
+        };
         let cluster: Vec<String> = others.iter().chain(&[number]).map(named).collect();
         let pid = self.members[number].start(&cluster.join(","), "existing", &self.flags);
         self.network.is(number, pid);
@@ -90,7 +129,10 @@ impl Cluster {
 
     /// Returns the client URLs of all members, running or not.
     pub(crate) fn client_urls(&self) -> Vec<String> {
-        self.members.iter().map(|member| member.client_url.clone()).collect()
+        self.members
+            .iter()
+            .map(|member| member.client_url.clone())
+            .collect()
     }
 
     /// Returns a connection to one member. It connects at the first use.
@@ -110,27 +152,47 @@ impl Cluster {
     pub(crate) async fn status(&self, number: usize) -> Option<StatusResponse> {
         let mut maintenance = self.maintenance(number);
         let asked = maintenance.status(StatusRequest {});
-        let answered = tokio::time::timeout(Duration::from_millis(500), asked).await.ok()?;
+        let answered = tokio::time::timeout(Duration::from_millis(500), asked)
+            .await
+            .ok()?;
         answered.ok().map(tonic::Response::into_inner)
     }
 
     /// Returns a member's description of the cluster (`GET /v1/cluster`), if it answers.
     pub(crate) async fn known(&self, number: usize) -> Option<Value> {
-        let asked = request(&self.members[number].client_url, "GET", "/v1/cluster", "", "");
-        let answered = tokio::time::timeout(Duration::from_millis(500), asked).await.ok()?;
-        answered.ok().filter(|reply| reply.status == 200).map(|reply| reply.body)
+        let asked = request(
+            &self.members[number].client_url,
+            "GET",
+            "/v1/cluster",
+            "",
+            "",
+        );
+        let answered = tokio::time::timeout(Duration::from_millis(500), asked)
+            .await
+            .ok()?;
+        answered
+            .ok()
+            .filter(|reply| reply.status == 200)
+            .map(|reply| reply.body)
     }
 
-    /// Waits until a member is a voter. With etcd, every member with a leader is one, except learners.
+    /// Waits until a member is a voter. With etcd, every member with a leader is one, except
+    /// learners.
     pub(crate) async fn votes(&self, number: usize) {
         let name = self.members[number].name.as_str();
         let has_vote = async || {
-            self.status(number).await.filter(|status| status.leader != 0 && !status.is_learner)?;
+            self.status(number)
+                .await
+                .filter(|status| status.leader != 0 && !status.is_learner)?;
             if Program::chosen() == Program::Etcd {
                 return Some(());
             }
             let known = self.known(number).await?;
-            known["members"].as_array()?.iter().any(|one| one["name"] == name && one["votes"] == true).then_some(())
+            known["members"]
+                .as_array()?
+                .iter()
+                .any(|one| one["name"] == name && one["votes"] == true)
+                .then_some(())
         };
         self.until("a member that votes", has_vote).await;
     }
@@ -139,15 +201,20 @@ impl Cluster {
     pub(crate) async fn refusal_of(&self, name: &str) -> String {
         let told = async || {
             let known = self.known(self.leader().await).await?;
-            let refused = known["waiting"].as_array()?.iter().find(|one| one["name"] == name)?;
+            let refused = known["waiting"]
+                .as_array()?
+                .iter()
+                .find(|one| one["name"] == name)?;
             refused["reason"].as_str().map(str::to_owned)
         };
         self.until("a member that is not admitted", told).await
     }
 
-    /// Waits for a leader. Returns the running member that reports itself as the leader in the highest term.
+    /// Waits for a leader. Returns the running member that reports itself as the leader in the
+    /// highest term.
     pub(crate) async fn leader(&self) -> usize {
-        self.leader_among(&(0..self.members.len()).collect::<Vec<_>>()).await
+        self.leader_among(&(0..self.members.len()).collect::<Vec<_>>())
+            .await
     }
 
     /// Waits for a leader among some of the members, if the others cannot reach it.
@@ -155,13 +222,20 @@ impl Cluster {
         let found = self.until("a leader", async || {
             let mut leads = None;
             for number in numbers {
-                let Some(status) = self.status(*number).await else { continue };
-                let itself = status.header.as_ref().is_some_and(|header| header.member_id == status.leader);
+                let Some(status) = self.status(*number).await else {
+                    continue;
+                };
+                let itself = status
+                    .header
+                    .as_ref()
+                    .is_some_and(|header| header.member_id == status.leader);
                 match leads {
                     Some((term, _)) if status.raft_term > term => {
                         leads = Some((status.raft_term, itself.then_some(*number)))
                     }
-                    Some((term, None)) if status.raft_term == term && itself => leads = Some((term, Some(*number))),
+                    Some((term, None)) if status.raft_term == term && itself => {
+                        leads = Some((term, Some(*number)))
+                    }
                     None => leads = Some((status.raft_term, itself.then_some(*number))),
                     Some(_) => {}
                 }
@@ -173,7 +247,11 @@ impl Cluster {
 
     /// Transfers the leadership to a member, unless it is the leader.
     pub(crate) async fn hand_over(&self, next: usize) {
-        let target_id = self.until("a member's id", async || Some(self.status(next).await?.header?.member_id)).await;
+        let target_id = self
+            .until("a member's id", async || {
+                Some(self.status(next).await?.header?.member_id)
+            })
+            .await;
         let moved = async || {
             // The leader may have changed by itself, or the answer to an earlier attempt was lost.
             let leader = self.leader().await;
@@ -199,14 +277,23 @@ impl Cluster {
 
     /// Waits until all running members have applied the same entries, and compares their hashes.
     pub(crate) async fn agree(&self) {
-        let running: Vec<usize> = (0..self.members.len()).filter(|number| self.members[*number].is_running()).collect();
+        let running: Vec<usize> = (0..self.members.len())
+            .filter(|number| self.members[*number].is_running())
+            .collect();
         self.until("one hash at one revision", async || {
             let mut hashes = Vec::new();
             for number in &running {
-                let hash = self.maintenance(*number).hash_kv(HashKvRequest { revision: 0 }).await.ok()?.into_inner();
+                let hash = self
+                    .maintenance(*number)
+                    .hash_kv(HashKvRequest { revision: 0 })
+                    .await
+                    .ok()?
+                    .into_inner();
                 hashes.push((hash.hash_revision, hash.compact_revision, hash.hash));
             }
-            let alike = hashes.iter().all(|hash| (hash.0, hash.1) == (hashes[0].0, hashes[0].1));
+            let alike = hashes
+                .iter()
+                .all(|hash| (hash.0, hash.1) == (hashes[0].0, hashes[0].1));
             if alike && hashes.iter().any(|hash| *hash != hashes[0]) {
                 self.differ(&running, &hashes).await;
             }
@@ -228,9 +315,17 @@ impl Cluster {
         let mut again = Vec::new();
         for number in running {
             let mut kv = KvClient::new(self.channel(*number)).max_decoding_message_size(usize::MAX);
-            let read = kv.range(everything.clone()).await.map(|read| read.into_inner().kvs);
+            let read = kv
+                .range(everything.clone())
+                .await
+                .map(|read| read.into_inner().kvs);
             stored.push(read.unwrap_or_default());
-            let hash = self.maintenance(*number).hash_kv(HashKvRequest { revision: hashes[0].0 }).await;
+            let hash = self
+                .maintenance(*number)
+                .hash_kv(HashKvRequest {
+                    revision: hashes[0].0,
+                })
+                .await;
             again.push(hash.map(|hash| hash.into_inner()));
         }
         let odd: Vec<_> = (1..stored.len())
@@ -244,18 +339,28 @@ impl Cluster {
             })
             .take(10)
             .collect();
-        panic!("members differ: {hashes:?}; then {again:?}; by what they store: {odd:?}\n{}", self.said());
+        panic!(
+            "members differ: {hashes:?}; then {again:?}; by what they store: {odd:?}\n{}",
+            self.said()
+        );
     }
 
     /// Returns the end of each member's log, for failed tests.
     pub(crate) fn said(&self) -> String {
         let said = |member: &Member| format!("--- {} said:\n{}\n", member.name, member.said());
-        self.members.iter().filter(|member| member.is_running()).map(said).collect()
+        self.members
+            .iter()
+            .filter(|member| member.is_running())
+            .map(said)
+            .collect()
     }
 }
 
 /// Returns a connection to a URL. It connects at the first use.
 pub(crate) fn channel(url: &str) -> Channel {
     let endpoint = Endpoint::from_shared(url.to_owned()).expect("a valid address");
-    endpoint.connect_timeout(Duration::from_millis(500)).tcp_nodelay(true).connect_lazy()
+    endpoint
+        .connect_timeout(Duration::from_millis(500))
+        .tcp_nodelay(true)
+        .connect_lazy()
 }

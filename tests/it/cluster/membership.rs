@@ -1,10 +1,12 @@
-//! Changes of the membership under load: lost volumes, growth, shrinking, replacement of a dead member, and learners.
+//! Changes of the membership under load: lost volumes, growth, shrinking, replacement of a dead
+//! member, and learners.
 
 use std::time::Duration;
 
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::{
-    MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,
+    MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
+    MemberUpdateRequest,
 };
 use tonic::transport::Channel;
 
@@ -15,8 +17,17 @@ use super::run::Run;
 async fn id_of(run: &Run, at: usize, number: usize) -> u64 {
     let name = &run.cluster.members[number].name;
     let listed = async || {
-        let list = run.cluster.membership(at).member_list(MemberListRequest::default()).await.ok()?.into_inner();
-        list.members.into_iter().find(|member| member.name == *name).map(|member| member.id)
+        let list = run
+            .cluster
+            .membership(at)
+            .member_list(MemberListRequest::default())
+            .await
+            .ok()?
+            .into_inner();
+        list.members
+            .into_iter()
+            .find(|member| member.name == *name)
+            .map(|member| member.id)
     };
     run.cluster.until("a member's id", listed).await
 }
@@ -25,7 +36,12 @@ async fn id_of(run: &Run, at: usize, number: usize) -> u64 {
 async fn remove(run: &Run, at: usize, id: u64) {
     let removed = async || {
         // If the first answer was lost, the member is already removed.
-        match run.cluster.membership(at).member_remove(MemberRemoveRequest { id }).await {
+        match run
+            .cluster
+            .membership(at)
+            .member_remove(MemberRemoveRequest { id })
+            .await
+        {
             Ok(_) => Some(()),
             Err(status) => (status.code() == tonic::Code::NotFound).then_some(()),
         }
@@ -37,18 +53,31 @@ async fn remove(run: &Run, at: usize, id: u64) {
 async fn add(run: &Run, at: usize, number: usize, is_learner: bool) -> u64 {
     let peer_url = run.cluster.members[number].peer_url.clone();
     let added = async || {
-        let request = MemberAddRequest { peer_ur_ls: vec![peer_url.clone()], is_learner };
+        let request = MemberAddRequest {
+            peer_ur_ls: vec![peer_url.clone()],
+            is_learner,
+        };
         if let Ok(added) = run.cluster.membership(at).member_add(request).await {
             return added.into_inner().member.map(|member| member.id);
         }
         // The answer to an earlier attempt may have been lost.
-        let list = run.cluster.membership(at).member_list(MemberListRequest::default()).await.ok()?.into_inner();
-        list.members.into_iter().find(|member| member.peer_ur_ls.contains(&peer_url)).map(|member| member.id)
+        let list = run
+            .cluster
+            .membership(at)
+            .member_list(MemberListRequest::default())
+            .await
+            .ok()?
+            .into_inner();
+        list.members
+            .into_iter()
+            .find(|member| member.peer_ur_ls.contains(&peer_url))
+            .map(|member| member.id)
     };
     run.cluster.until("an addition", added).await
 }
 
-/// K29, K30: under load, new members with new ids and empty disks replace dead members, the leader included.
+/// K29, K30: under load, new members with new ids and empty disks replace dead members, the leader
+/// included.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k29_dead_members_are_replaced_under_load() {
     let mut run = Run::start("members replaced", 3, 3, &[]).await;
@@ -56,7 +85,11 @@ async fn k29_dead_members_are_replaced_under_load() {
     for (round, new) in [3, 4, 5].into_iter().enumerate() {
         let leader = run.cluster.leader_among(&current).await;
         // A follower first, then a leader.
-        let dead = if round % 2 == 0 { current[(position(&current, leader) + 1) % 3] } else { leader };
+        let dead = if round % 2 == 0 {
+            current[(position(&current, leader) + 1) % 3]
+        } else {
+            leader
+        };
         let id = id_of(&run, leader, dead).await;
         run.cluster.members[dead].kill();
         current.retain(|number| *number != dead);
@@ -74,10 +107,14 @@ async fn k29_dead_members_are_replaced_under_load() {
 }
 
 fn position(numbers: &[usize], number: usize) -> usize {
-    numbers.iter().position(|other| *other == number).expect("one of them")
+    numbers
+        .iter()
+        .position(|other| *other == number)
+        .expect("one of them")
 }
 
-/// K29: members lose all their data, one after the other, and return by themselves. Acknowledged writes do not depend on a lost disk.
+/// K29: members lose all their data, one after the other, and return by themselves. Acknowledged
+/// writes do not depend on a lost disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k29_each_lost_volume_is_replaced_under_load() {
     if Program::chosen() == Program::Etcd {
@@ -93,7 +130,8 @@ async fn k29_each_lost_volume_is_replaced_under_load() {
     run.finish().await;
 }
 
-/// Two more members with the settings of the first ones join by themselves. The cluster of five survives two failures.
+/// Two more members with the settings of the first ones join by themselves. The cluster of five
+/// survives two failures.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_members_become_five_and_three_again() {
     if Program::chosen() == Program::Etcd {
@@ -123,7 +161,8 @@ async fn three_members_become_five_and_three_again() {
     run.finish().await;
 }
 
-/// K30: a learner catches up without a vote and becomes a voter. Then a majority needs one more member.
+/// K30: a learner catches up without a vote and becomes a voter. Then a majority needs one more
+/// member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k30_a_learner_is_added_and_promoted_under_load() {
     let mut run = Run::start("learner", 3, 1, &[]).await;
@@ -131,9 +170,20 @@ async fn k30_a_learner_is_added_and_promoted_under_load() {
     let id = add(&run, leader, 3, true).await;
     run.progress(20).await;
     run.cluster.join_member(3, &[0, 1, 2]);
-    let learns = async || run.cluster.status(3).await.filter(|status| status.leader != 0 && status.is_learner);
+    let learns = async || {
+        run.cluster
+            .status(3)
+            .await
+            .filter(|status| status.leader != 0 && status.is_learner)
+    };
     run.cluster.until("a learner that follows", learns).await;
-    let promoted = async || run.cluster.membership(leader).member_promote(MemberPromoteRequest { id }).await.ok();
+    let promoted = async || {
+        run.cluster
+            .membership(leader)
+            .member_promote(MemberPromoteRequest { id })
+            .await
+            .ok()
+    };
     run.cluster.until("a promotion", promoted).await;
     run.cluster.votes(3).await;
     run.progress(30).await;
@@ -153,8 +203,9 @@ async fn k30_a_learner_is_added_and_promoted_under_load() {
     run.finish().await;
 }
 
-/// K29: a removed member ends by itself, also if it is the leader, and the others continue. Its exit status prevents a restart by service managers.
-/// If an operator starts it again, it stays outside the cluster until it is added again.
+/// K29: a removed member ends by itself, also if it is the leader, and the others continue. Its
+/// exit status prevents a restart by service managers. If an operator starts it again, it stays
+/// outside the cluster until it is added again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k29_a_removed_member_ends_by_itself() {
     let mut run = Run::start("member removed", 3, 0, &[]).await;
@@ -169,19 +220,35 @@ async fn k29_a_removed_member_ends_by_itself() {
         run.cluster.members[leader].ended().await;
     } else {
         assert!(first.success(), "{first}");
-        let how = format!("etcdctl member add m{leader} --peer-urls={}", run.cluster.members[leader].peer_url);
-        assert_eq!(run.cluster.members[leader].has_said(&how), 1, "{}", run.cluster.members[leader].said());
+        let how = format!(
+            "etcdctl member add m{leader} --peer-urls={}",
+            run.cluster.members[leader].peer_url
+        );
+        assert_eq!(
+            run.cluster.members[leader].has_said(&how),
+            1,
+            "{}",
+            run.cluster.members[leader].said()
+        );
         run.cluster.start_member(leader);
         let refusal = run.cluster.refusal_of(&format!("m{leader}")).await;
-        assert!(refusal.contains("was removed by an operator") && refusal.ends_with(&how), "{refusal}");
+        assert!(
+            refusal.contains("was removed by an operator") && refusal.ends_with(&how),
+            "{refusal}"
+        );
         add(&run, follower, leader, false).await;
         run.cluster.votes(leader).await;
     }
     run.finish().await;
 }
 
-/// Requests a change from the leader and kills it after a delay. Restarts it after the others have a new leader, and returns that one.
-async fn cut_off(run: &mut Run, change: impl AsyncFnOnce(ClusterClient<Channel>), after: Duration) -> usize {
+/// Requests a change from the leader and kills it after a delay. Restarts it after the others have
+/// a new leader, and returns that one.
+async fn cut_off(
+    run: &mut Run,
+    change: impl AsyncFnOnce(ClusterClient<Channel>),
+    after: Duration,
+) -> usize {
     let leader = run.cluster.leader().await;
     let _ = tokio::time::timeout(after, change(run.cluster.membership(leader))).await;
     run.cluster.members[leader].kill();
@@ -189,32 +256,60 @@ async fn cut_off(run: &mut Run, change: impl AsyncFnOnce(ClusterClient<Channel>)
     run.cluster.leader().await
 }
 
-/// K30: the leader is killed during each change. Afterwards the change has happened, or the operator can request it again. It does not block other
-/// changes.
+/// K30: the leader is killed during each change. Afterwards the change has happened, or the
+/// operator can request it again. It does not block other changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k30_a_change_whose_leader_is_killed_blocks_no_other() {
     let mut run = Run::start("changes cut off", 3, 3, &[]).await;
     for new in 3..6 {
         let after = Duration::from_millis(3) * u32::try_from(new - 3).expect("a small number");
         let peer_ur_ls = vec![run.cluster.members[new].peer_url.clone()];
-        let request = MemberAddRequest { peer_ur_ls, is_learner: true };
-        let at = cut_off(&mut run, async |mut at| drop(at.member_add(request).await), after).await;
+        let request = MemberAddRequest {
+            peer_ur_ls,
+            is_learner: true,
+        };
+        let at = cut_off(
+            &mut run,
+            async |mut at| drop(at.member_add(request).await),
+            after,
+        )
+        .await;
         let id = add(&run, at, new, true).await;
         run.cluster.join_member(new, &[0, 1, 2]);
-        let learns = async || run.cluster.status(new).await.filter(|status| status.leader != 0);
+        let learns = async || {
+            run.cluster
+                .status(new)
+                .await
+                .filter(|status| status.leader != 0)
+        };
         run.cluster.until("a learner that follows", learns).await;
 
         let request = MemberPromoteRequest { id };
-        cut_off(&mut run, async |mut at| drop(at.member_promote(request).await), after).await;
+        cut_off(
+            &mut run,
+            async |mut at| drop(at.member_promote(request).await),
+            after,
+        )
+        .await;
         let votes = async || {
             let leader = run.cluster.leader_among(&[0, 1, 2, new]).await;
             let _ = run.cluster.membership(leader).member_promote(request).await;
-            run.cluster.status(new).await.filter(|status| !status.is_learner)
+            run.cluster
+                .status(new)
+                .await
+                .filter(|status| !status.is_learner)
         };
-        run.cluster.until("a learner that has become a voter", votes).await;
+        run.cluster
+            .until("a learner that has become a voter", votes)
+            .await;
 
         let request = MemberRemoveRequest { id };
-        let at = cut_off(&mut run, async |mut at| drop(at.member_remove(request).await), after).await;
+        let at = cut_off(
+            &mut run,
+            async |mut at| drop(at.member_remove(request).await),
+            after,
+        )
+        .await;
         remove(&run, at, id).await;
         run.cluster.members[new].ended().await;
         run.progress(30).await;
@@ -233,10 +328,23 @@ async fn a_member_is_followed_to_another_address() {
     let network = run.cluster.network.clone();
     run.cluster.members[moving].move_peers(moving, &network);
     let peer_ur_ls = vec![run.cluster.members[moving].peer_url.clone()];
-    let update = MemberUpdateRequest { id, peer_ur_ls: peer_ur_ls.clone() };
+    let update = MemberUpdateRequest {
+        id,
+        peer_ur_ls: peer_ur_ls.clone(),
+    };
     let updated = async || {
-        let answer = run.cluster.membership(leader).member_update(update.clone()).await.ok()?.into_inner();
-        answer.members.into_iter().find(|member| member.id == id).map(|member| member.peer_ur_ls)
+        let answer = run
+            .cluster
+            .membership(leader)
+            .member_update(update.clone())
+            .await
+            .ok()?
+            .into_inner();
+        answer
+            .members
+            .into_iter()
+            .find(|member| member.id == id)
+            .map(|member| member.peer_ur_ls)
     };
     assert_eq!(run.cluster.until("an update", updated).await, peer_ur_ls);
     run.cluster.start_member(moving);

@@ -1,20 +1,21 @@
-//! Clusters of real processes under load, while members and the network fail. At the end, the history of every client
-//! is checked.
+//! Clusters of real processes under load, while members and the network fail. At the end, the
+//! history of every client is checked.
 //!
-//! A [`members::Cluster`] has three or more processes on loopback ports, with their data below a temporary folder.
-//! Tests kill, pause, stop and replace them by process id. [`network::Network`] is between them: each member advertises
-//! the address of a proxy in this process. The proxy finds the dialing process in `/proc`, so tests can cut, delay or
-//! slow every direction between two members, without privileges. After a cut, the held bytes arrive, as with TCP.
+//! A [`members::Cluster`] has three or more processes on loopback ports, with their data below a
+//! temporary folder. Tests kill, pause, stop and replace them by process id. [`network::Network`]
+//! is between them: each member advertises the address of a proxy in this process. The proxy finds
+//! the dialing process in `/proc`, so tests can cut, delay or slow every direction between two
+//! members, without privileges. After a cut, the held bytes arrive, as with TCP.
 //!
-//! [`load`] has the requests of the clients: writes, reads, transactions, watches, leases, locks over REST, and
-//! compaction. Each scenario ends with [`run::Run::finish`]: all members catch up and have the same hash at the same
-//! revision, and [`crate::checker`] finds no violation. The K-numbers of scenarios refer to the failures in
-//! `docs/reliability.md`.
+//! [`load`] has the requests of the clients: writes, reads, transactions, watches, leases, locks
+//! over REST, and compaction. Each scenario ends with [`run::Run::finish`]: all members catch up
+//! and have the same hash at the same revision, and [`crate::checker`] finds no violation. The
+//! K-numbers of scenarios refer to the failures in `docs/reliability.md`.
 //!
 //! Only a few clusters run at the same time, because more would disturb each other's timers. With
-//! `QUORATE_CLUSTER_OF=etcd`, the scenarios run on Debian's etcd 3.4. That shows that the tests are right where etcd
-//! is. Locks over REST and progress notifications are left out then: etcd 3.4 has no REST API, and its progress
-//! notifications are wrong.
+//! `QUORATE_CLUSTER_OF=etcd`, the scenarios run on Debian's etcd 3.4. That shows that the tests are
+//! right where etcd is. Locks over REST and progress notifications are left out then: etcd 3.4 has
+//! no REST API, and its progress notifications are wrong.
 
 mod client;
 mod convert;

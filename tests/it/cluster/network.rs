@@ -1,8 +1,11 @@
-//! The network between members: one proxy in front of each member. Tests can cut, delay or slow each direction separately.
+//! The network between members: one proxy in front of each member. Tests can cut, delay or slow
+//! each direction separately.
 //!
-//! All peers dial the same address of a member, so the proxy has to find the dialing member. `/proc/net/tcp` has the inode of the dialing socket, and
-//! one of the members has this socket open. The condition of a direction then applies to all bytes between the two members, over connections of
-//! either side. A cut holds bytes back and keeps connections open, like a network that loses packets.
+//! All peers dial the same address of a member, so the proxy has to find the dialing member.
+//! `/proc/net/tcp` has the inode of the dialing socket, and one of the members has this socket
+//! open. The condition of a direction then applies to all bytes between the two members, over
+//! connections of either side. A cut holds bytes back and keeps connections open, like a network
+//! that loses packets.
 //!
 //! The network has its own thread, so that the tests do not delay heartbeats.
 
@@ -63,19 +66,32 @@ impl Network {
     /// Starts the thread of a network without faults.
     pub(crate) fn new() -> Self {
         let open = |_| std::array::from_fn(|_| watch::Sender::new(Condition::Open));
-        let (dialed, accepted) = (std::array::from_fn(open), std::array::from_fn(open));
-        let shared = Shared { dialed, accepted, pids: std::array::from_fn(|_| AtomicU32::new(0)) };
+        let dialed = std::array::from_fn(open);
+        let accepted = std::array::from_fn(open);
+        let shared = Shared {
+            dialed,
+            accepted,
+            pids: std::array::from_fn(|_| AtomicU32::new(0)),
+        };
         let (give, take) = std::sync::mpsc::sync_channel(1);
         let (alive, over) = oneshot::channel();
         std::thread::Builder::new()
             .name("network".into())
             .spawn(move || {
-                let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-                give.send(runtime.handle().clone()).expect("the creator waits for it");
+                let runtime = tokio::runtime::Builder::new_current_thread()
+                    .enable_all()
+                    .build()
+                    .expect("a runtime");
+                give.send(runtime.handle().clone())
+                    .expect("the creator waits for it");
                 let _ = runtime.block_on(over);
             })
             .expect("a thread");
-        Self { shared: Arc::new(shared), runtime: take.recv().expect("the thread sends it"), _alive: Arc::new(alive) }
+        Self {
+            shared: Arc::new(shared),
+            runtime: take.recv().expect("the thread sends it"),
+            _alive: Arc::new(alive),
+        }
     }
 
     /// Opens the proxy in front of a member that listens on `port`. Returns the port of the proxy.
@@ -87,7 +103,13 @@ impl Network {
         self.runtime.spawn(async move {
             let listener = TcpListener::from_std(listener).expect("a socket of our own");
             while let Ok((inbound, from)) = listener.accept().await {
-                tokio::spawn(carry(shared.clone(), inbound, (from.port(), proxy_port), member, port));
+                tokio::spawn(carry(
+                    shared.clone(),
+                    inbound,
+                    (from.port(), proxy_port),
+                    member,
+                    port,
+                ));
             }
         });
         proxy_port
@@ -104,8 +126,8 @@ impl Network {
         self.shared.accepted[from][to].send_replace(condition);
     }
 
-    /// Closes the port of member `of` for member `to`, as a firewall does: holds back the bytes that `to` sends over connections that it dials.
-    /// Connections that `of` dials still work.
+    /// Closes the port of member `of` for member `to`, as a firewall does: holds back the bytes
+    /// that `to` sends over connections that it dials. Connections that `of` dials still work.
     pub(crate) fn close_port(&self, of: usize, to: usize) {
         self.shared.dialed[to][of].send_replace(Condition::Cut);
     }
@@ -133,26 +155,43 @@ impl Shared {
         let link = format!("socket:[{inode}]");
         self.pids.iter().position(|pid| {
             let pid = pid.load(Ordering::Relaxed);
-            let files = (pid != 0).then(|| fs::read_dir(format!("/proc/{pid}/fd")).ok()).flatten();
-            let mut links = files.into_iter().flatten().flatten().filter_map(|file| fs::read_link(file.path()).ok());
+            let files = (pid != 0)
+                .then(|| fs::read_dir(format!("/proc/{pid}/fd")).ok())
+                .flatten();
+            let mut links = files
+                .into_iter()
+                .flatten()
+                .flatten()
+                .filter_map(|file| fs::read_link(file.path()).ok());
             links.any(|target| target.as_os_str() == link.as_str())
         })
     }
 }
 
-/// Returns the inode of the socket that is bound to `port` and connected to `peer`, both on this machine.
+/// Returns the inode of the socket that is bound to `port` and connected to `peer`, both on this
+/// machine.
 fn inode(port: u16, peer: u16) -> Option<u64> {
     let table = fs::read_to_string("/proc/net/tcp").ok()?;
-    let (local, remote) = (format!(":{port:04X}"), format!(":{peer:04X}"));
+    let local = format!(":{port:04X}");
+    let remote = format!(":{peer:04X}");
     table.lines().find_map(|line| {
         let mut fields = line.split_whitespace();
-        let (here, there) = (fields.nth(1)?, fields.next()?);
-        (here.ends_with(&local) && there.ends_with(&remote)).then(|| fields.nth(6)?.parse().ok()).flatten()
+        let here = fields.nth(1)?;
+        let there = fields.next()?;
+        (here.ends_with(&local) && there.ends_with(&remote))
+            .then(|| fields.nth(6)?.parse().ok())
+            .flatten()
     })
 }
 
 /// Carries one connection until one side ends it.
-async fn carry(shared: Arc<Shared>, inbound: TcpStream, ports: (u16, u16), member: usize, port: u16) {
+async fn carry(
+    shared: Arc<Shared>,
+    inbound: TcpStream,
+    ports: (u16, u16),
+    member: usize,
+    port: u16,
+) {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let Ok(outbound) = TcpStream::connect(address).await else {
         // The dialer has a connection. When it ends, the dialer may dial again at once.
@@ -163,24 +202,43 @@ async fn carry(shared: Arc<Shared>, inbound: TcpStream, ports: (u16, u16), membe
         let shared = shared.clone();
         move || shared.dialer(ports.0, ports.1)
     });
-    let Ok(Some(dialer)) = looked_up.await else { return };
+    let Ok(Some(dialer)) = looked_up.await else {
+        return;
+    };
     let _ = (inbound.set_nodelay(true), outbound.set_nodelay(true));
     let (from_dialer, to_dialer) = inbound.into_split();
     let (from_member, to_member) = outbound.into_split();
     let there = shared.dialed[dialer][member].subscribe();
     let back = shared.accepted[member][dialer].subscribe();
-    tokio::join!(pump(from_dialer, to_member, there), pump(from_member, to_dialer, back));
+    tokio::join!(
+        pump(from_dialer, to_member, there),
+        pump(from_member, to_dialer, back)
+    );
 }
 
-/// Carries bytes in one direction. During a cut it reads nothing, so the receiver does not learn of the end of the connection either.
-async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut condition: watch::Receiver<Condition>) {
+/// Carries bytes in one direction. During a cut it reads nothing, so the receiver does not learn of
+/// the end of the connection either.
+async fn pump(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    mut condition: watch::Receiver<Condition>,
+) {
     let mut chunk = vec![0; CHUNK_BYTES];
     loop {
-        if condition.wait_for(|condition| *condition != Condition::Cut).await.is_err() {
+        if condition
+            .wait_for(|condition| *condition != Condition::Cut)
+            .await
+            .is_err()
+        {
             return;
         }
-        let Ok(length) = from.read(&mut chunk).await else { return };
-        let now = condition.wait_for(|condition| *condition != Condition::Cut).await.map(|condition| *condition);
+        let Ok(length) = from.read(&mut chunk).await else {
+            return;
+        };
+        let now = condition
+            .wait_for(|condition| *condition != Condition::Cut)
+            .await
+            .map(|condition| *condition);
         let sent = match now {
             Err(_) => return,
             Ok(Condition::Open | Condition::Cut) => to.write_all(&chunk[..length]).await,
@@ -188,7 +246,9 @@ async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut condition: wa
                 tokio::time::sleep(delay).await;
                 to.write_all(&chunk[..length]).await
             }
-            Ok(Condition::Thin(bytes_per_second)) => thinly(&mut to, &chunk[..length], bytes_per_second).await,
+            Ok(Condition::Thin(bytes_per_second)) => {
+                thinly(&mut to, &chunk[..length], bytes_per_second).await
+            }
         };
         if sent.is_err() || length == 0 {
             let _ = to.shutdown().await;
@@ -198,7 +258,11 @@ async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut condition: wa
 }
 
 /// Writes the bytes of a hundredth of a second at a time.
-async fn thinly(to: &mut OwnedWriteHalf, bytes: &[u8], bytes_per_second: u32) -> std::io::Result<()> {
+async fn thinly(
+    to: &mut OwnedWriteHalf,
+    bytes: &[u8],
+    bytes_per_second: u32,
+) -> std::io::Result<()> {
     let portion = usize::try_from(bytes_per_second / 100).unwrap_or(1).max(1);
     for bytes in bytes.chunks(portion) {
         to.write_all(bytes).await?;

@@ -19,7 +19,9 @@ async fn connected(network: &Network) -> (TcpStream, TcpStream) {
     let port = listener.local_addr().expect("an address").port();
     network.is(0, std::process::id());
     let proxy = network.open(1, port);
-    let mut dialer = TcpStream::connect(("127.0.0.1", proxy)).await.expect("the proxy listens");
+    let mut dialer = TcpStream::connect(("127.0.0.1", proxy))
+        .await
+        .expect("the proxy listens");
     let (mut member, _) = listener.accept().await.expect("the proxy dials");
     // The proxy forwards bytes after it has found the dialing member.
     dialer.write_u8(0).await.expect("a write");
@@ -30,12 +32,15 @@ async fn connected(network: &Network) -> (TcpStream, TcpStream) {
 /// Returns the next byte. It must arrive.
 async fn next(stream: &mut TcpStream) -> u8 {
     let byte = tokio::time::timeout(PATIENCE, stream.read_u8()).await;
-    byte.expect("a byte in time").expect("a connection that lives")
+    byte.expect("a byte in time")
+        .expect("a connection that lives")
 }
 
 /// Whether nothing arrives, not even the end of the connection.
 async fn is_silent(stream: &mut TcpStream) -> bool {
-    tokio::time::timeout(A_WHILE, stream.read_u8()).await.is_err()
+    tokio::time::timeout(A_WHILE, stream.read_u8())
+        .await
+        .is_err()
 }
 
 #[tokio::test]
@@ -48,7 +53,11 @@ async fn a_cut_holds_one_direction_back_until_it_heals() {
     member.write_u8(3).await.expect("a write");
     assert_eq!(next(&mut dialer).await, 3, "the other direction is open");
     network.heal();
-    assert_eq!(next(&mut member).await, 2, "what a cut held back comes when it heals");
+    assert_eq!(
+        next(&mut member).await,
+        2,
+        "what a cut held back comes when it heals"
+    );
 }
 
 #[tokio::test]
@@ -57,7 +66,11 @@ async fn a_closed_port_holds_back_what_comes_to_it_and_no_answers() {
     let (mut dialer, mut member) = connected(&network).await;
     network.close_port(0, 1);
     member.write_u8(1).await.expect("a write");
-    assert_eq!(next(&mut dialer).await, 1, "an answer to a member whose port is closed");
+    assert_eq!(
+        next(&mut dialer).await,
+        1,
+        "an answer to a member whose port is closed"
+    );
     network.close_port(1, 0);
     dialer.write_u8(2).await.expect("a write");
     assert!(is_silent(&mut member).await, "a byte came to a closed port");
@@ -73,7 +86,9 @@ async fn the_end_of_a_connection_is_not_seen_through_a_cut() {
     drop(dialer);
     assert!(is_silent(&mut member).await, "an end came through a cut");
     network.heal();
-    let ended = tokio::time::timeout(PATIENCE, member.read_u8()).await.expect("an end in time");
+    let ended = tokio::time::timeout(PATIENCE, member.read_u8())
+        .await
+        .expect("an end in time");
     assert!(ended.is_err());
 }
 
@@ -81,12 +96,19 @@ async fn the_end_of_a_connection_is_not_seen_through_a_cut() {
 async fn slow_directions_deliver_everything_late() {
     let network = Network::new();
     let (mut dialer, mut member) = connected(&network).await;
-    for slow in [Condition::Late(Duration::from_millis(50)), Condition::Thin(2000)] {
+    for slow in [
+        Condition::Late(Duration::from_millis(50)),
+        Condition::Thin(2000),
+    ] {
         network.around(1, slow);
         let sent = std::time::Instant::now();
         dialer.write_all(&[7; 100]).await.expect("a write");
         let mut got = [0; 100];
         member.read_exact(&mut got).await.expect("all bytes");
-        assert!(got == [7; 100] && sent.elapsed() >= Duration::from_millis(40), "{slow:?} took {:?}", sent.elapsed());
+        assert!(
+            got == [7; 100] && sent.elapsed() >= Duration::from_millis(40),
+            "{slow:?} took {:?}",
+            sent.elapsed()
+        );
     }
 }

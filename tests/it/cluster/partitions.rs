@@ -13,10 +13,19 @@ const GAP_MAX: Duration = Duration::from_secs(8);
 /// Duration of the faults. An isolated member would start several elections in this time.
 const ISOLATION: Duration = Duration::from_secs(14);
 
-/// Returns the leader's id and the term, as a member reports them. Repeats the request while the member has no leader.
+/// Returns the leader's id and the term, as a member reports them. Repeats the request while the
+/// member has no leader.
 async fn leadership(run: &Run, member: usize) -> (u64, u64) {
-    let knows = async || run.cluster.status(member).await.filter(|status| status.leader != 0);
-    let status = run.cluster.until("a member that knows who leads", knows).await;
+    let knows = async || {
+        run.cluster
+            .status(member)
+            .await
+            .filter(|status| status.leader != 0)
+    };
+    let status = run
+        .cluster
+        .until("a member that knows who leads", knows)
+        .await;
     (status.raft_term, status.leader)
 }
 
@@ -30,22 +39,51 @@ async fn k31_an_isolated_follower_returns_without_an_election() {
     let from = run.now();
     run.cluster.network.around(follower, Condition::Cut);
     run.sleep(ISOLATION).await;
-    let alone = run.cluster.until("what one says that is alone", async || run.cluster.status(follower).await).await;
-    assert_eq!((alone.raft_term, alone.leader), (before.0, 0), "what the follower knows when it was alone for long");
-    let sessions = request(&run.cluster.members[follower].client_url, "GET", "/v1/sessions?ids=1f", "", "").await;
-    assert_eq!(sessions.unwrap().status, 503, "the follower cannot know that a session has ended");
+    let alone = run
+        .cluster
+        .until("what one says that is alone", async || {
+            run.cluster.status(follower).await
+        })
+        .await;
+    assert_eq!(
+        (alone.raft_term, alone.leader),
+        (before.0, 0),
+        "what the follower knows when it was alone for long"
+    );
+    let sessions = request(
+        &run.cluster.members[follower].client_url,
+        "GET",
+        "/v1/sessions?ids=1f",
+        "",
+        "",
+    )
+    .await;
+    assert_eq!(
+        sessions.unwrap().status,
+        503,
+        "the follower cannot know that a session has ended"
+    );
     run.cluster.network.heal();
     run.caught_up(follower, leader).await;
     let to = run.now();
-    assert_eq!(leadership(&run, leader).await, before, "term and leader, after the follower's return");
-    assert_eq!(leadership(&run, follower).await, before, "what the follower knows of it");
+    assert_eq!(
+        leadership(&run, leader).await,
+        before,
+        "term and leader, after the follower's return"
+    );
+    assert_eq!(
+        leadership(&run, follower).await,
+        before,
+        "what the follower knows of it"
+    );
     let history = run.finish().await;
     let gap = longest_gap(&history, from, to);
     println!("follower isolated: longest write gap {gap:?}");
     assert!(gap < GAP_MAX, "the majority was not served for {gap:?}");
 }
 
-/// K21, K31: the majority elects a new leader. The isolated old leader answers nothing, and becomes a follower when it returns.
+/// K21, K31: the majority elects a new leader. The isolated old leader answers nothing, and becomes
+/// a follower when it returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k21_an_isolated_leader_is_replaced_and_follows_on_return() {
     let run = Run::start("leader isolated", 3, 0, &[CALM]).await;
@@ -57,8 +95,16 @@ async fn k21_an_isolated_leader_is_replaced_and_follows_on_return() {
     run.sleep(ISOLATION).await;
     run.cluster.network.heal();
     run.caught_up(old, new).await;
-    assert_eq!(leadership(&run, new).await, elected, "term and leader, after the old leader's return");
-    assert_eq!(leadership(&run, old).await, elected, "what the old leader knows of it");
+    assert_eq!(
+        leadership(&run, new).await,
+        elected,
+        "term and leader, after the old leader's return"
+    );
+    assert_eq!(
+        leadership(&run, old).await,
+        elected,
+        "what the old leader knows of it"
+    );
     run.finish().await;
 }
 
@@ -68,13 +114,18 @@ async fn k31_one_way_cuts_of_a_follower_change_no_leader() {
     let run = Run::start("one way", 3, 0, &[CALM]).await;
     let leader = run.cluster.leader().await;
     let before = leadership(&run, leader).await;
-    let (deaf, mute) = ((leader + 1) % 3, (leader + 2) % 3);
+    let deaf = (leader + 1) % 3;
+    let mute = (leader + 2) % 3;
     for other in [leader, mute] {
         run.cluster.network.set(other, deaf, Condition::Cut);
     }
     run.sleep(ISOLATION / 2).await;
     run.progress(20).await;
-    assert_eq!(leadership(&run, leader).await, before, "term and leader, while a follower hears nothing");
+    assert_eq!(
+        leadership(&run, leader).await,
+        before,
+        "term and leader, while a follower hears nothing"
+    );
     run.cluster.network.heal();
     run.caught_up(deaf, leader).await;
     for other in [leader, deaf] {
@@ -82,14 +133,23 @@ async fn k31_one_way_cuts_of_a_follower_change_no_leader() {
     }
     run.sleep(ISOLATION / 2).await;
     run.progress(20).await;
-    assert_eq!(leadership(&run, leader).await, before, "term and leader, while a follower is not heard");
+    assert_eq!(
+        leadership(&run, leader).await,
+        before,
+        "term and leader, while a follower is not heard"
+    );
     run.cluster.network.heal();
     run.caught_up(mute, leader).await;
-    assert_eq!(leadership(&run, leader).await, before, "term and leader in the end");
+    assert_eq!(
+        leadership(&run, leader).await,
+        before,
+        "term and leader in the end"
+    );
     run.finish().await;
 }
 
-/// K25: a leader is replaced if none of its messages arrive, if it receives none, or if no member can call it.
+/// K25: a leader is replaced if none of its messages arrive, if it receives none, or if no member
+/// can call it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k25_a_leader_cut_off_in_one_direction_is_replaced() {
     let run = Run::start("leader one way", 3, 0, &[]).await;
@@ -101,7 +161,9 @@ async fn k25_a_leader_cut_off_in_one_direction_is_replaced() {
     for cut in cuts {
         let old = run.cluster.leader().await;
         let others: Vec<usize> = (0..3).filter(|number| *number != old).collect();
-        others.iter().for_each(|other| cut(&run.cluster.network, old, *other));
+        others
+            .iter()
+            .for_each(|other| cut(&run.cluster.network, old, *other));
         run.cluster.leader_among(&others).await;
         run.progress(50).await;
         run.cluster.network.heal();
@@ -110,7 +172,8 @@ async fn k25_a_leader_cut_off_in_one_direction_is_replaced() {
     run.finish().await;
 }
 
-/// K25: the link between the leader and one follower is cut, and both reach the third member. The leader stays.
+/// K25: the link between the leader and one follower is cut, and both reach the third member. The
+/// leader stays.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k25_a_bridge_between_two_members_is_enough() {
     let run = Run::start("bridge", 3, 0, &[]).await;
@@ -126,8 +189,8 @@ async fn k25_a_bridge_between_two_members_is_enough() {
     run.finish().await;
 }
 
-/// K25: of five members, the leader reaches only one, and that one reaches all. The other four are a majority and elect a new leader. The old leader
-/// does not disturb it (openraft #2080).
+/// K25: of five members, the leader reaches only one, and that one reaches all. The other four are
+/// a majority and elect a new leader. The old leader does not disturb it (openraft #2080).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k25_a_leader_that_reaches_one_of_four_is_replaced_for_good() {
     let run = Run::start("bridge of five", 5, 0, &[CALM]).await;
@@ -143,10 +206,18 @@ async fn k25_a_leader_that_reaches_one_of_four_is_replaced_for_good() {
     let elected = leadership(&run, new).await;
     run.sleep(ISOLATION / 2).await;
     run.progress(50).await;
-    assert_eq!(leadership(&run, new).await, elected, "term and leader, while the old leader reaches one member");
+    assert_eq!(
+        leadership(&run, new).await,
+        elected,
+        "term and leader, while the old leader reaches one member"
+    );
     run.cluster.network.heal();
     run.caught_up(old, new).await;
-    assert_eq!(leadership(&run, old).await, elected, "what the old leader knows of it");
+    assert_eq!(
+        leadership(&run, old).await,
+        elected,
+        "what the old leader knows of it"
+    );
     run.finish().await;
 }
 
@@ -157,16 +228,24 @@ async fn slow_links_slow_writes_down_and_change_no_leader() {
     let leader = run.cluster.leader().await;
     let before = leadership(&run, leader).await;
     for member in 0..3 {
-        run.cluster.network.around(member, Condition::Late(Duration::from_millis(10)));
+        run.cluster
+            .network
+            .around(member, Condition::Late(Duration::from_millis(10)));
     }
     run.sleep(ISOLATION / 2).await;
     run.progress(50).await;
     run.cluster.network.heal();
     let follower = (leader + 1) % 3;
-    run.cluster.network.around(follower, Condition::Thin(20_000));
+    run.cluster
+        .network
+        .around(follower, Condition::Thin(20_000));
     run.sleep(ISOLATION / 2).await;
     run.progress(50).await;
-    assert_eq!(leadership(&run, leader).await, before, "term and leader, over slow links");
+    assert_eq!(
+        leadership(&run, leader).await,
+        before,
+        "term and leader, over slow links"
+    );
     run.cluster.network.heal();
     run.caught_up(follower, leader).await;
     run.finish().await;

@@ -14,7 +14,8 @@ use super::http::request;
 use super::members::{CALM, Cluster};
 use super::run::{Run, gaps, report};
 
-/// K04, K05, K20: a leader that was deposed during a pause acknowledges no renewal, no write and no read.
+/// K04, K05, K20: a leader that was deposed during a pause acknowledges no renewal, no write and no
+/// read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k04_k20_a_leader_that_was_paused_answers_nothing_stale() {
     let run = Run::start("leader paused", 3, 0, &[]).await;
@@ -30,7 +31,11 @@ async fn k04_k20_a_leader_that_was_paused_answers_nothing_stale() {
         run.progress(50).await;
     }
     let history = run.finish().await;
-    report("leader paused", gaps(&history, &pauses), Duration::from_secs(10));
+    report(
+        "leader paused",
+        gaps(&history, &pauses),
+        Duration::from_secs(10),
+    );
 }
 
 /// K20, K21: a member without a majority answers no linearizable read and no write.
@@ -40,9 +45,15 @@ async fn k20_a_majority_that_was_paused_goes_on() {
     for round in 0..4 {
         let leader = run.cluster.leader().await;
         // The leader is by turns the running member and one of the paused ones.
-        let awake = if round % 2 == 0 { leader } else { (leader + 1) % 3 };
+        let awake = if round % 2 == 0 {
+            leader
+        } else {
+            (leader + 1) % 3
+        };
         let paused = (0..3).filter(|number| *number != awake);
-        paused.clone().for_each(|number| run.cluster.members[number].signal("STOP"));
+        paused
+            .clone()
+            .for_each(|number| run.cluster.members[number].signal("STOP"));
         run.sleep(Duration::from_millis(2500)).await;
         paused.for_each(|number| run.cluster.members[number].signal("CONT"));
         run.progress(50).await;
@@ -50,8 +61,8 @@ async fn k20_a_majority_that_was_paused_goes_on() {
     run.finish().await;
 }
 
-/// A member is paused while the wait of a request ends, and while the session receives the lock at another member. After the pause, the member must
-/// not release the lock.
+/// A member is paused while the wait of a request ends, and while the session receives the lock at
+/// another member. After the pause, the member must not release the lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wait_that_ends_late_gives_back_no_lock_that_is_held() {
     const WAIT: Duration = Duration::from_secs(6);
@@ -60,17 +71,26 @@ async fn a_wait_that_ends_late_gives_back_no_lock_that_is_held() {
     let awake = cluster.members[leader].client_url.clone();
     let sleeper = (leader + 1) % 3;
     let ask = async |base: &str, method: &str, path: &str, body: &str| {
-        request(base, method, path, "", body).await.expect("an answer")
+        request(base, method, path, "", body)
+            .await
+            .expect("an answer")
     };
     let mut claims = Vec::new();
     for _ in 0..2 {
         let opened = ask(&awake, "POST", "/v1/sessions", r#"{"ttl":"60s"}"#).await;
-        claims.push(format!("/v1/locks/late/claims/{}", opened.body["id"].as_str().expect("an id")));
+        claims.push(format!(
+            "/v1/locks/late/claims/{}",
+            opened.body["id"].as_str().expect("an id")
+        ));
     }
     assert_eq!(ask(&awake, "PUT", &claims[0], "").await.status, 201);
-    let (base, claim) = (cluster.members[sleeper].client_url.clone(), claims[1].clone());
-    let first =
-        tokio::spawn(async move { request(&base, "PUT", &claim, "", r#"{"wait":"6s"}"#).await.expect("an answer") });
+    let base = cluster.members[sleeper].client_url.clone();
+    let claim = claims[1].clone();
+    let first = tokio::spawn(async move {
+        request(&base, "PUT", &claim, "", r#"{"wait":"6s"}"#)
+            .await
+            .expect("an answer")
+    });
     let queued = async || (ask(&awake, "GET", &claims[1], "").await.status == 200).then_some(());
     cluster.until("a place in line", queued).await;
 
@@ -82,12 +102,16 @@ async fn a_wait_that_ends_late_gives_back_no_lock_that_is_held() {
     cluster.members[sleeper].signal("CONT");
     let late = first.await.expect("no panic");
     let now = ask(&awake, "GET", &claims[1], "").await;
-    assert_eq!(now.body["token"], held.body["token"], "the first request was told {late:?}");
+    assert_eq!(
+        now.body["token"], held.body["token"],
+        "the first request was told {late:?}"
+    );
     assert_eq!(late.body["token"], held.body["token"], "{late:?}");
 }
 
-/// A candidate repeats its request at another member, becomes the leader there, and cancels the first request. The first member learns of this only
-/// after its pause. With v3election, the repeated request writes nothing that would show it.
+/// A candidate repeats its request at another member, becomes the leader there, and cancels the
+/// first request. The first member learns of this only after its pause. With v3election, the
+/// repeated request writes nothing that would show it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_was_told_so_elsewhere_goes_on_leading() {
     let cluster = Cluster::start(3, 0, &[CALM]).await;
@@ -96,39 +120,80 @@ async fn a_leader_that_was_told_so_elsewhere_goes_on_leading() {
     let campaign = |at: usize, lease: i64| {
         let mut election = ElectionClient::new(cluster.channel(at));
         async move {
-            let stand = CampaignRequest { name: "post".into(), lease, value: "me".into() };
-            election.campaign(stand).await.expect("an election").into_inner().leader.expect("a leader's key")
+            let stand = CampaignRequest {
+                name: "post".into(),
+                lease,
+                value: "me".into(),
+            };
+            election
+                .campaign(stand)
+                .await
+                .expect("an election")
+                .into_inner()
+                .leader
+                .expect("a leader's key")
         }
     };
     for id in 1..=2 {
         let grant = LeaseGrantRequest { ttl: 60, id };
-        LeaseClient::new(cluster.channel(leader)).lease_grant(grant).await.expect("a lease");
+        LeaseClient::new(cluster.channel(leader))
+            .lease_grant(grant)
+            .await
+            .expect("a lease");
     }
     let first = campaign(leader, 1).await;
     let waiting = tokio::spawn(campaign(sleeper, 2));
     let mut client = Client::new(&cluster.client_urls(), leader, Habit::Stays, Clock::new());
-    let mut candidates = async || match client.ask(Request::one(Op::List("post/".into()))).await.outcome {
+    let mut candidates = async || match client
+        .ask(Request::one(Op::List("post/".into())))
+        .await
+        .outcome
+    {
         Outcome::Answered(answer) => answer.results,
         _ => Vec::new(),
     };
-    let both = async || matches!(&candidates().await[..], [Done::Listed(all)] if all.len() == 2).then_some(());
+    let both = async || {
+        matches!(&candidates().await[..], [Done::Listed(all)] if all.len() == 2).then_some(())
+    };
     cluster.until("two candidates", both).await;
 
     cluster.members[sleeper].signal("STOP");
-    let resign = ResignRequest { leader: Some(first) };
-    ElectionClient::new(cluster.channel(leader)).resign(resign).await.expect("an end");
+    let resign = ResignRequest {
+        leader: Some(first),
+    };
+    ElectionClient::new(cluster.channel(leader))
+        .resign(resign)
+        .await
+        .expect("an end");
     let led = campaign(leader, 2).await;
     waiting.abort();
-    assert!(waiting.await.is_err(), "a member that sleeps tells nobody that it leads");
+    assert!(
+        waiting.await.is_err(),
+        "a member that sleeps tells nobody that it leads"
+    );
     cluster.members[sleeper].signal("CONT");
     let mut woken = Client::new(&cluster.client_urls(), sleeper, Habit::Stays, Clock::new());
     for round in 0..20 {
         // The member finishes its earlier work before it answers these writes.
-        let put = Request::one(Op::Put { key: "awake".into(), value: round.to_string(), lease: 0 });
-        let answered = async || matches!(woken.ask(put.clone()).await.outcome, Outcome::Answered(_)).then_some(());
-        cluster.until("a write at the member that slept", answered).await;
+        let put = Request::one(Op::Put {
+            key: "awake".into(),
+            value: round.to_string(),
+            lease: 0,
+        });
+        let answered = async || {
+            matches!(woken.ask(put.clone()).await.outcome, Outcome::Answered(_)).then_some(())
+        };
+        cluster
+            .until("a write at the member that slept", answered)
+            .await;
     }
-    let who = LeaderRequest { name: "post".into() };
-    let now = ElectionClient::new(cluster.channel(leader)).leader(who).await.expect("a leader").into_inner();
+    let who = LeaderRequest {
+        name: "post".into(),
+    };
+    let now = ElectionClient::new(cluster.channel(leader))
+        .leader(who)
+        .await
+        .expect("a leader")
+        .into_inner();
     assert_eq!(now.kv.expect("a key").create_revision, led.rev);
 }

@@ -11,7 +11,8 @@ use super::program::Program;
 use super::run::Run;
 use crate::certificates::self_signed;
 
-/// Writes an authority and a certificate for members on the loopback interface. It is valid for servers and for clients.
+/// Writes an authority and a certificate for members on the loopback interface. It is valid for
+/// servers and for clients.
 fn write_certificates(folder: &Path) {
     let mut params = CertificateParams::new(Vec::new()).expect("no names");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -19,21 +20,37 @@ fn write_certificates(folder: &Path) {
     let authority = params.self_signed(&authority_key).expect("an authority");
     let key = KeyPair::generate().expect("a key");
     let member = CertificateParams::new(vec!["127.0.0.1".to_owned()]).expect("a name");
-    let member = member.signed_by(&key, &Issuer::new(params, authority_key)).expect("a certificate");
-    for (name, text) in [("ca.pem", authority.pem()), ("cert.pem", member.pem()), ("key.pem", key.serialize_pem())] {
+    let member = member
+        .signed_by(&key, &Issuer::new(params, authority_key))
+        .expect("a certificate");
+    for (name, text) in [
+        ("ca.pem", authority.pem()),
+        ("cert.pem", member.pem()),
+        ("key.pem", key.serialize_pem()),
+    ] {
         fs::write(folder.join(name), text).expect("written");
     }
 }
 
-/// Members use certificates of an authority, or issue them from a shared secret. One member is down when the leader changes.
+/// Members use certificates of an authority, or issue them from a shared secret. One member is down
+/// when the leader changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_over_tls_serve_and_replace_their_leader() {
     let folder = tempfile::tempdir().expect("a folder");
     write_certificates(folder.path());
-    let file = |flag: &str, name: &str| format!("--peer-{flag}-file={}", folder.path().join(name).display());
-    let mutual = [file("cert", "cert.pem"), file("key", "key.pem"), file("trusted-ca", "ca.pem")];
+    let file = |flag: &str, name: &str| {
+        format!("--peer-{flag}-file={}", folder.path().join(name).display())
+    };
+    let mutual = [
+        file("cert", "cert.pem"),
+        file("key", "key.pem"),
+        file("trusted-ca", "ca.pem"),
+    ];
     let mutual: Vec<&str> = mutual.iter().map(String::as_str).collect();
-    for (name, flags) in [("certificates for peers", &mutual[..]), ("own certificates", &["--peer-auto-tls"])] {
+    for (name, flags) in [
+        ("certificates for peers", &mutual[..]),
+        ("own certificates", &["--peer-auto-tls"]),
+    ] {
         let mut run = Run::start(name, 3, 0, flags).await;
         let leader = run.cluster.leader().await;
         run.cluster.members[leader].kill();
@@ -44,7 +61,8 @@ async fn members_over_tls_serve_and_replace_their_leader() {
     }
 }
 
-/// During a change of the secret, one member issues its certificate with the new secret, and the others with the old one.
+/// During a change of the secret, one member issues its certificate with the new secret, and the
+/// others with the old one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_trust_both_secrets_in_their_file_and_no_other() {
     if Program::chosen() == Program::Etcd {
@@ -66,13 +84,17 @@ async fn members_trust_both_secrets_in_their_file_and_no_other() {
     cluster.members[2].kill();
     cluster.flags = vec![flag("stranger", ["another", "newer"])];
     cluster.start_member(2);
-    let knows_why = |number: usize| cluster.members[number].has_said("the members have different cluster secrets") > 0;
+    let knows_why = |number: usize| {
+        cluster.members[number].has_said("the members have different cluster secrets") > 0
+    };
     let is_said = async || (knows_why(2) && (knows_why(0) || knows_why(1))).then_some(());
-    cluster.until("the reason in the logs of both sides", is_said).await;
+    cluster
+        .until("the reason in the logs of both sides", is_said)
+        .await;
 }
 
-/// Two members share the certificate that `openssl req -x509` creates. The third one first has a name that is not allowed, and then the same
-/// certificate.
+/// Two members share the certificate that `openssl req -x509` creates. The third one first has a
+/// name that is not allowed, and then the same certificate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_sides_warn_about_a_refused_certificate() {
     if Program::chosen() == Program::Etcd {
@@ -87,8 +109,18 @@ async fn both_sides_warn_about_a_refused_certificate() {
     let [allowed, other] = ["example.com", "example.org"].map(self_signed);
     let trusted = file("trusted-ca", "ca.pem", &format!("{}{}", allowed.0, other.0));
     let flags = |name: &str, (certificate, key): &(String, String)| {
-        let own = [file("cert", &format!("{name}.pem"), certificate), file("key", &format!("{name}.key"), key)];
-        [&own[..], &[trusted.clone(), "--peer-cert-allowed-cn=example.com".to_owned()]].concat()
+        let own = [
+            file("cert", &format!("{name}.pem"), certificate),
+            file("key", &format!("{name}.key"), key),
+        ];
+        [
+            &own[..],
+            &[
+                trusted.clone(),
+                "--peer-cert-allowed-cn=example.com".to_owned(),
+            ],
+        ]
+        .concat()
     };
     let mut cluster = Cluster::prepare(3, 0, &[&trusted]).await;
     cluster.flags = flags("allowed", &allowed);
@@ -98,9 +130,15 @@ async fn both_sides_warn_about_a_refused_certificate() {
     cluster.start_member(2);
     let logged = |number: usize, text| cluster.members[number].has_said(text) > 0;
     let refuses = |number| logged(number, "WARN the TLS handshake with a member failed");
-    let both_warn = async || ((refuses(0) || refuses(1)) && logged(2, "WARN a member cannot be reached")).then_some(());
+    let both_warn = async || {
+        ((refuses(0) || refuses(1)) && logged(2, "WARN a member cannot be reached")).then_some(())
+    };
     cluster.until("a warning on both sides", both_warn).await;
-    assert!(!logged(2, "ready to serve client requests"), "{}", cluster.said());
+    assert!(
+        !logged(2, "ready to serve client requests"),
+        "{}",
+        cluster.said()
+    );
 
     cluster.members[2].kill();
     cluster.flags = flags("allowed", &allowed);
@@ -120,11 +158,26 @@ async fn the_leader_counts_its_known_and_active_peers() {
     cluster.members[2].kill();
     let counts_peers = async || {
         let leader = cluster.leader().await;
-        let page = exchange(&cluster.members[leader].client_url, "GET", "/metrics", "", "").await.ok()?;
-        let count = |name| page.lines().filter(|line| line.starts_with(name) && line.ends_with(" 1")).count();
-        (count("etcd_network_known_peers") == 2 && count("etcd_network_active_peers") == 1).then_some(())
+        let page = exchange(
+            &cluster.members[leader].client_url,
+            "GET",
+            "/metrics",
+            "",
+            "",
+        )
+        .await
+        .ok()?;
+        let count = |name| {
+            page.lines()
+                .filter(|line| line.starts_with(name) && line.ends_with(" 1"))
+                .count()
+        };
+        (count("etcd_network_known_peers") == 2 && count("etcd_network_active_peers") == 1)
+            .then_some(())
     };
-    cluster.until("two known peers, of which one is active", counts_peers).await;
+    cluster
+        .until("two known peers, of which one is active", counts_peers)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -134,11 +187,21 @@ async fn a_member_names_each_peer_that_it_cannot_reach() {
     }
     let mut cluster = Cluster::prepare(1, 0, &[]).await;
     let peers = ["http://nosuch.invalid:2380", "http://127.0.0.1:1"];
-    let list = format!("m0={},b={},c={}", cluster.members[0].peer_url, peers[0], peers[1]);
+    let list = format!(
+        "m0={},b={},c={}",
+        cluster.members[0].peer_url, peers[0], peers[1]
+    );
     cluster.members[0].start(&list, "new", &[]);
     let member = &cluster.members[0];
-    let is_named =
-        |url: &&str| member.has_said(&format!(r#"WARN a member cannot be reached urls="{url}" reason="#)) > 0;
-    cluster.until("a warning for each peer", async || peers.iter().all(is_named).then_some(())).await;
+    let is_named = |url: &&str| {
+        member.has_said(&format!(
+            r#"WARN a member cannot be reached urls="{url}" reason="#
+        )) > 0
+    };
+    cluster
+        .until("a warning for each peer", async || {
+            peers.iter().all(is_named).then_some(())
+        })
+        .await;
     assert_eq!(member.has_said("ready to serve client requests"), 0);
 }

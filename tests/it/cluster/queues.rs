@@ -1,4 +1,5 @@
-//! A work queue whose leaders are killed. An acknowledged message is settled or still in the queue, and a settled message never returns.
+//! A work queue whose leaders are killed. An acknowledged message is settled or still in the queue,
+//! and a settled message never returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -62,7 +63,9 @@ impl Client {
     }
 
     async fn send(&mut self, text: &str) {
-        if let Some(Reply { status: 201, body }) = self.call("POST", &format!("{QUEUE}/messages"), text).await {
+        if let Some(Reply { status: 201, body }) =
+            self.call("POST", &format!("{QUEUE}/messages"), text).await
+        {
             self.seen.sent.insert(text_of(&body["message"]));
         }
     }
@@ -70,11 +73,23 @@ impl Client {
     /// Takes one message and settles it.
     async fn work(&mut self) {
         let document = r#"{"wait":"300ms","ttl":"2s"}"#;
-        let taken = self.call("POST", &format!("{QUEUE}/claims"), document).await;
-        let Some(Reply { status: 201, body }) = taken else { return };
-        let (message, token) = (text_of(&body["message"]), body["token"].as_i64().expect("a token"));
+        let taken = self
+            .call("POST", &format!("{QUEUE}/claims"), document)
+            .await;
+        let Some(Reply { status: 201, body }) = taken else {
+            return;
+        };
+        let message = text_of(&body["message"]);
+        let token = body["token"].as_i64().expect("a token");
         self.seen.loans.push((message.clone(), token));
-        match self.call("DELETE", &format!("{QUEUE}/claims/{}", text_of(&body["claim"])), "").await {
+        match self
+            .call(
+                "DELETE",
+                &format!("{QUEUE}/claims/{}", text_of(&body["claim"])),
+                "",
+            )
+            .await
+        {
             Some(Reply { status: 204, .. }) => {
                 self.seen.settled.insert(message, token);
                 self.shared.settled.fetch_add(1, Ordering::Relaxed);
@@ -125,8 +140,16 @@ async fn a_queue_loses_nothing_while_leaders_are_killed() {
     }
     let mut cluster = Cluster::start(3, 0, &[]).await;
     let urls = cluster.client_urls();
-    let shared = Arc::new(Shared { urls, over: AtomicBool::new(false), settled: AtomicUsize::new(0) });
-    let client = |at| Client { shared: shared.clone(), at, seen: Seen::default() };
+    let shared = Arc::new(Shared {
+        urls,
+        over: AtomicBool::new(false),
+        settled: AtomicUsize::new(0),
+    });
+    let client = |at| Client {
+        shared: shared.clone(),
+        at,
+        seen: Seen::default(),
+    };
     let mut clients = JoinSet::new();
     clients.spawn(produce(client(0)));
     (0..3).for_each(|at| {
@@ -150,17 +173,35 @@ async fn a_queue_loses_nothing_while_leaders_are_killed() {
 }
 
 fn check(all: &[Seen]) {
-    let settled: BTreeMap<&String, i64> =
-        all.iter().flat_map(|seen| &seen.settled).map(|(message, token)| (message, *token)).collect();
+    let settled: BTreeMap<&String, i64> = all
+        .iter()
+        .flat_map(|seen| &seen.settled)
+        .map(|(message, token)| (message, *token))
+        .collect();
     let unknown: BTreeSet<&String> = all.iter().flat_map(|seen| &seen.unknown).collect();
     let sent: Vec<&String> = all.iter().flat_map(|seen| &seen.sent).collect();
-    let lost: Vec<_> = sent.iter().filter(|sent| !settled.contains_key(**sent) && !unknown.contains(**sent)).collect();
-    assert!(lost.is_empty(), "{} of {} messages are lost: {lost:?}", lost.len(), sent.len());
+    let lost: Vec<_> = sent
+        .iter()
+        .filter(|sent| !settled.contains_key(**sent) && !unknown.contains(**sent))
+        .collect();
+    assert!(
+        lost.is_empty(),
+        "{} of {} messages are lost: {lost:?}",
+        lost.len(),
+        sent.len()
+    );
     let mut tokens = BTreeSet::new();
     for (message, token) in all.iter().flat_map(|seen| &seen.loans) {
         assert!(tokens.insert(*token), "two loans under token {token}");
         let end = settled.get(message).copied().unwrap_or(i64::MAX);
-        assert!(*token <= end, "{message} was settled under {end} and lent again under {token}");
+        assert!(
+            *token <= end,
+            "{message} was settled under {end} and lent again under {token}"
+        );
     }
-    assert!(settled.len() >= 4 * PROGRESS, "only {} messages were settled", settled.len());
+    assert!(
+        settled.len() >= 4 * PROGRESS,
+        "only {} messages were settled",
+        settled.len()
+    );
 }

@@ -4,7 +4,8 @@ use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    MemberAddRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest, WatchCreateRequest, WatchRequest,
+    MemberAddRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest, WatchCreateRequest,
+    WatchRequest,
 };
 use tokio_stream::StreamExt;
 use tonic::{Code, Request, Response, Status};
@@ -24,27 +25,63 @@ async fn members_refuse_in_etcds_words() {
     let mut cluster = Cluster::start(3, 1, &[CALM]).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
-    let status = cluster.until("a status", async || cluster.status(follower).await).await;
+    let status = cluster
+        .until("a status", async || cluster.status(follower).await)
+        .await;
     let target_id = status.header.expect("a header").member_id;
-    let moved = cluster.maintenance(follower).move_leader(MoveLeaderRequest { target_id }).await;
+    let moved = cluster
+        .maintenance(follower)
+        .move_leader(MoveLeaderRequest { target_id })
+        .await;
     assert_refused(moved, Code::FailedPrecondition, "etcdserver: not leader");
 
     let peer_ur_ls = vec![cluster.members[3].peer_url.clone()];
-    let learner = MemberAddRequest { peer_ur_ls, is_learner: true };
-    let added = cluster.membership(leader).member_add(learner).await.expect("a learner").into_inner();
+    let learner = MemberAddRequest {
+        peer_ur_ls,
+        is_learner: true,
+    };
+    let added = cluster
+        .membership(leader)
+        .member_add(learner)
+        .await
+        .expect("a learner")
+        .into_inner();
     let id = added.member.expect("it is in the answer").id;
     cluster.join_member(3, &[0, 1, 2]);
-    let is_learner = async || cluster.status(3).await.filter(|status| status.is_learner).map(drop);
+    let is_learner = async || {
+        cluster
+            .status(3)
+            .await
+            .filter(|status| status.is_learner)
+            .map(drop)
+    };
     cluster.until("a learner that serves", is_learner).await;
-    let put = PutRequest { key: "k".into(), ..Default::default() };
+    let put = PutRequest {
+        key: "k".into(),
+        ..Default::default()
+    };
     let written = KvClient::new(cluster.channel(3)).put(put).await;
-    assert_refused(written, Code::FailedPrecondition, "etcdserver: rpc not supported for learner");
-    cluster.membership(leader).member_remove(MemberRemoveRequest { id }).await.expect("it goes");
+    assert_refused(
+        written,
+        Code::FailedPrecondition,
+        "etcdserver: rpc not supported for learner",
+    );
+    cluster
+        .membership(leader)
+        .member_remove(MemberRemoveRequest { id })
+        .await
+        .expect("it goes");
 
     // Three have started. With six voters four would be needed.
     let add = async |number: u16| {
         let peer_ur_ls = vec![format!("http://127.0.0.1:{number}")];
-        cluster.membership(leader).member_add(MemberAddRequest { peer_ur_ls, is_learner: false }).await
+        cluster
+            .membership(leader)
+            .member_add(MemberAddRequest {
+                peer_ur_ls,
+                is_learner: false,
+            })
+            .await
     };
     // The leader refuses this until it has had recent contact with all members.
     cluster.until("four", async || add(1).await.ok()).await;
@@ -60,10 +97,19 @@ async fn no_voter_is_added_while_another_is_out_of_touch() {
     cluster.network.around((leader + 1) % 3, Condition::Cut);
     let misses_one = async || {
         let known = cluster.known(leader).await?;
-        known["members"].as_array()?.iter().any(|member| member["answers"] == false).then_some(())
+        known["members"]
+            .as_array()?
+            .iter()
+            .any(|member| member["answers"] == false)
+            .then_some(())
     };
-    cluster.until("a leader that misses a member", misses_one).await;
-    let voter = MemberAddRequest { peer_ur_ls: vec!["http://127.0.0.1:1".to_owned()], is_learner: false };
+    cluster
+        .until("a leader that misses a member", misses_one)
+        .await;
+    let voter = MemberAddRequest {
+        peer_ur_ls: vec!["http://127.0.0.1:1".to_owned()],
+        is_learner: false,
+    };
     let added = cluster.membership(leader).member_add(voter).await;
     assert_refused(added, Code::Unavailable, "etcdserver: unhealthy cluster");
 }
@@ -72,64 +118,107 @@ async fn no_voter_is_added_while_another_is_out_of_touch() {
 #[tokio::test]
 async fn a_write_that_its_leader_could_not_keep_is_refused_in_etcds_words() {
     let cluster = Cluster::start(3, 0, &[CALM]).await;
-    let put = |key: &str| PutRequest { key: key.to_owned().into(), ..Default::default() };
+    let put = |key: &str| PutRequest {
+        key: key.to_owned().into(),
+        ..Default::default()
+    };
     let old = cluster.leader().await;
     let mut kv = KvClient::new(cluster.channel(old));
-    // These writes open the connection, so that the next write arrives before the leader detects its isolation.
+    // These writes open the connection, so that the next write arrives before the leader detects
+    // its isolation.
     kv.put(put("before")).await.expect("all are in touch");
     cluster.network.around(old, Condition::Cut);
     let replaced = async {
         let others: Vec<usize> = (0..3).filter(|member| *member != old).collect();
         let next = cluster.leader_among(&others).await;
-        KvClient::new(cluster.channel(next)).put(put("kept")).await.expect("the majority takes writes");
+        KvClient::new(cluster.channel(next))
+            .put(put("kept"))
+            .await
+            .expect("the majority takes writes");
         cluster.network.heal();
     };
     let (written, ()) = tokio::join!(kv.put(put("lost")), replaced);
     assert_refused(written, Code::Unavailable, "etcdserver: leader changed");
 }
 
-/// If a leader transferred its leadership to a paused member, the cluster would have no leader (openraft #2088).
+/// If a leader transferred its leadership to a paused member, the cluster would have no leader
+/// (openraft #2088).
 #[tokio::test]
 async fn the_leadership_goes_to_nobody_who_does_not_answer() {
     let cluster = Cluster::start(3, 0, &[CALM]).await;
     let leader = cluster.leader().await;
     // A leader without recent answers reports no leader.
-    let says = async |member: usize| cluster.status(member).await.filter(|status| status.leader != 0);
+    let says = async |member: usize| {
+        cluster
+            .status(member)
+            .await
+            .filter(|status| status.leader != 0)
+    };
     let status = async |member: usize| cluster.until("a status", async || says(member).await).await;
     let before = status(leader).await;
     let target = (leader + 1) % 3;
     let target_id = status(target).await.header.expect("a header").member_id;
     // The leader had contact with the target a moment ago.
     cluster.members[target].signal("STOP");
-    let moved = cluster.maintenance(leader).move_leader(MoveLeaderRequest { target_id }).await;
-    assert_refused(moved, Code::Unknown, "etcdserver: request timed out, leader transfer took too long");
+    let moved = cluster
+        .maintenance(leader)
+        .move_leader(MoveLeaderRequest { target_id })
+        .await;
+    assert_refused(
+        moved,
+        Code::Unknown,
+        "etcdserver: request timed out, leader transfer took too long",
+    );
     let after = status(leader).await;
-    assert_eq!((after.leader, after.raft_term), (before.leader, before.raft_term));
+    assert_eq!(
+        (after.leader, after.raft_term),
+        (before.leader, before.raft_term)
+    );
     cluster.members[target].signal("CONT");
     cluster.hand_over(target).await;
 }
 
-/// A client can require a leader for its watch. If the member loses the leader, the watch ends, so that the client can
-/// use another member. If the client opens the watch during an election, for example after a start of all members, the
-/// watch waits for the leader.
+/// A client can require a leader for its watch. If the member loses the leader, the watch ends, so
+/// that the client can use another member. If the client opens the watch during an election, for
+/// example after a start of all members, the watch waits for the leader.
 #[tokio::test]
 async fn a_watch_that_needs_a_leader_ends_without_one_and_waits_for_the_next() {
     let mut cluster = Cluster::start(3, 0, &[CALM]).await;
     let knows = async || cluster.status(0).await.filter(|status| status.leader != 0);
     cluster.until("a member that knows its leader", knows).await;
-    let create = WatchCreateRequest { key: "k".into(), ..WatchCreateRequest::default() };
-    let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let create = WatchCreateRequest {
+        key: "k".into(),
+        ..WatchCreateRequest::default()
+    };
+    let create = WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(create)),
+    };
     let channel = cluster.channel(0);
     let open = async |needs_leader: bool| {
-        let mut request = Request::new(tokio_stream::iter([create.clone()]).chain(tokio_stream::pending()));
+        let mut request =
+            Request::new(tokio_stream::iter([create.clone()]).chain(tokio_stream::pending()));
         if needs_leader {
-            request.metadata_mut().insert("hasleader", "true".parse().expect("text"));
+            request
+                .metadata_mut()
+                .insert("hasleader", "true".parse().expect("text"));
         }
-        let mut watch = WatchClient::new(channel.clone()).watch(request).await.expect("a stream").into_inner();
-        assert!(watch.message().await.expect("an answer").expect("an answer").created);
+        let mut watch = WatchClient::new(channel.clone())
+            .watch(request)
+            .await
+            .expect("a stream")
+            .into_inner();
+        assert!(
+            watch
+                .message()
+                .await
+                .expect("an answer")
+                .expect("an answer")
+                .created
+        );
         watch
     };
-    let (mut with, mut without) = (open(true).await, open(false).await);
+    let mut with = open(true).await;
+    let mut without = open(false).await;
     cluster.members[1].kill();
     cluster.members[2].kill();
     let is_quorate = Program::chosen() == Program::Quorate;
@@ -140,20 +229,40 @@ async fn a_watch_that_needs_a_leader_ends_without_one_and_waits_for_the_next() {
     cluster.start_member(1);
     if is_quorate {
         let serves = async || (cluster.members[1].has_said(lines[0]) > served).then_some(());
-        cluster.until("a member that serves what it can", serves).await;
+        cluster
+            .until("a member that serves what it can", serves)
+            .await;
         assert_eq!(cluster.members[1].has_said(lines[1]), was_ready);
     }
     let status = with.message().await.expect_err("there is no leader");
-    assert_eq!((status.code(), status.message()), (Code::Unavailable, "etcdserver: no leader"));
+    assert_eq!(
+        (status.code(), status.message()),
+        (Code::Unavailable, "etcdserver: no leader")
+    );
     cluster.network.heal();
     if is_quorate {
         open(true).await;
     }
     // The other watch is still open and receives events when there is a leader again.
     cluster.leader_among(&[0, 1]).await;
-    let put = PutRequest { key: "k".into(), ..PutRequest::default() };
-    KvClient::new(cluster.channel(0)).put(put).await.expect("a majority");
-    assert_eq!(without.message().await.expect("a stream").expect("an event").events.len(), 1);
+    let put = PutRequest {
+        key: "k".into(),
+        ..PutRequest::default()
+    };
+    KvClient::new(cluster.channel(0))
+        .put(put)
+        .await
+        .expect("a majority");
+    assert_eq!(
+        without
+            .message()
+            .await
+            .expect("a stream")
+            .expect("an event")
+            .events
+            .len(),
+        1
+    );
 }
 
 /// Such members change nothing in the cluster, and repeat their requests.
@@ -168,8 +277,14 @@ async fn members_that_cannot_be_admitted_wait_and_the_leader_says_why() {
     let nowhere = "http://127.0.0.1:1";
     cluster.members[4].peer_url = nowhere.to_owned();
     cluster.join_member(4, &[0, 1, 2]);
-    let running = format!("m0 is already running at {}. Stop it", cluster.members[0].peer_url);
-    for (name, reason) in [("m0", running), ("m4", format!("the leader cannot reach m4 at {nowhere}"))] {
+    let running = format!(
+        "m0 is already running at {}. Stop it",
+        cluster.members[0].peer_url
+    );
+    for (name, reason) in [
+        ("m0", running),
+        ("m4", format!("the leader cannot reach m4 at {nowhere}")),
+    ] {
         let refusal = cluster.refusal_of(name).await;
         assert!(refusal.contains(&reason), "{refusal}");
     }

@@ -6,13 +6,15 @@ use super::load::retries;
 use super::program::Program;
 use super::run::{Run, longest_gap, report};
 
-/// Longest accepted time of a write with retries at other members, on a machine that does other work for some seconds.
+/// Longest accepted time of a write with retries at other members, on a machine that does other
+/// work for some seconds.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 /// Longest accepted time without an answered write during the restart of a leader.
 const GAP_MAX: Duration = Duration::from_secs(8);
 
-/// A leader transfers its leadership before it ends. Every write succeeds if its client repeats it at another member.
+/// A leader transfers its leadership before it ends. Every write succeeds if its client repeats it
+/// at another member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_fails_no_request_that_is_retried() {
     let mut run = Run::start("rolling restart", 3, 0, &[]).await;
@@ -20,7 +22,11 @@ async fn a_rolling_restart_fails_no_request_that_is_retried() {
     for round in 0..8 {
         // Every second restart is that of the leader.
         let leader = run.cluster.leader().await;
-        let number = if round % 2 == 0 { leader } else { (leader + 1) % 3 };
+        let number = if round % 2 == 0 {
+            leader
+        } else {
+            (leader + 1) % 3
+        };
         let from = run.now();
         run.cluster.members[number].signal("TERM");
         let status = run.cluster.members[number].ended().await;
@@ -39,6 +45,9 @@ async fn a_rolling_restart_fails_no_request_that_is_retried() {
     let longest = retries::longest(&history);
     println!("rolling restart: longest time of a write with retries {longest:?}");
     assert!(longest < PATIENCE, "a write was tried for {longest:?}");
-    let gaps = hand_overs.iter().map(|(from, to)| longest_gap(&history, *from, *to)).collect();
+    let gaps = hand_overs
+        .iter()
+        .map(|(from, to)| longest_gap(&history, *from, *to))
+        .collect();
     report("rolling restart", gaps, GAP_MAX);
 }

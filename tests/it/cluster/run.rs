@@ -9,7 +9,8 @@ use crate::checker::history::{History, Instant, Op, Outcome};
 use super::load::Load;
 use super::members::{Cluster, PATIENCE};
 
-/// Time in microseconds for which a lease may exist after twice its TTL, if the leader never changed.
+/// Time in microseconds for which a lease may exist after twice its TTL, if the leader never
+/// changed.
 const LEASE_SLACK: Instant = 3_000_000;
 
 /// A cluster under load.
@@ -19,13 +20,19 @@ pub(crate) struct Run {
     name: &'static str,
     /// The term at the beginning of the load.
     term: u64,
-    /// Time without a majority, in microseconds. The clocks of leases stop meanwhile, even if the leader keeps its term.
+    /// Time without a majority, in microseconds. The clocks of leases stop meanwhile, even if the
+    /// leader keeps its term.
     pub(crate) outage: Instant,
 }
 
 impl Run {
     /// Starts a cluster with spare members, and all clients.
-    pub(crate) async fn start(name: &'static str, size: usize, spare: usize, flags: &[&str]) -> Self {
+    pub(crate) async fn start(
+        name: &'static str,
+        size: usize,
+        spare: usize,
+        flags: &[&str],
+    ) -> Self {
         let cluster = Cluster::start(size, spare, flags).await;
         Self::of(name, cluster).await
     }
@@ -34,7 +41,13 @@ impl Run {
     pub(crate) async fn of(name: &'static str, cluster: Cluster) -> Self {
         let load = Load::start(cluster.client_urls(), 20_261_124);
         let term = term(&cluster).await;
-        let run = Self { cluster, load, name, term, outage: 0 };
+        let run = Self {
+            cluster,
+            load,
+            name,
+            term,
+            outage: 0,
+        };
         run.progress(30).await;
         run
     }
@@ -46,8 +59,15 @@ impl Run {
 
     /// Waits until the cluster has answered so many more probes.
     pub(crate) async fn progress(&self, writes: u64) {
-        if tokio::time::timeout(PATIENCE, self.load.progress(writes)).await.is_err() {
-            panic!("{}: no {writes} writes within {PATIENCE:?}\n{}", self.name, self.cluster.said());
+        if tokio::time::timeout(PATIENCE, self.load.progress(writes))
+            .await
+            .is_err()
+        {
+            panic!(
+                "{}: no {writes} writes within {PATIENCE:?}\n{}",
+                self.name,
+                self.cluster.said()
+            );
         }
     }
 
@@ -58,8 +78,16 @@ impl Run {
 
     /// Writes many keys, as fast as the cluster accepts them.
     pub(crate) async fn flood(&mut self, writes: u64) {
-        if tokio::time::timeout(2 * PATIENCE, self.load.flood(writes)).await.is_err() {
-            panic!("{}: no {writes} writes within {:?}\n{}", self.name, 2 * PATIENCE, self.cluster.said());
+        if tokio::time::timeout(2 * PATIENCE, self.load.flood(writes))
+            .await
+            .is_err()
+        {
+            panic!(
+                "{}: no {writes} writes within {:?}\n{}",
+                self.name,
+                2 * PATIENCE,
+                self.cluster.said()
+            );
         }
     }
 
@@ -71,14 +99,26 @@ impl Run {
             }
             self.load.flood_large().await;
         }
-        panic!("{}: member {number} goes on\n{}", self.name, self.cluster.said());
+        panic!(
+            "{}: member {number} goes on\n{}",
+            self.name,
+            self.cluster.said()
+        );
     }
 
     /// Waits until a member has applied all current entries of another one.
     pub(crate) async fn caught_up(&self, member: usize, other: usize) {
         let cluster = &self.cluster;
-        let goal = cluster.until("a member's status", async || cluster.status(other).await).await.raft_applied_index;
-        let there = async || cluster.status(member).await.filter(|status| status.raft_applied_index >= goal);
+        let goal = cluster
+            .until("a member's status", async || cluster.status(other).await)
+            .await
+            .raft_applied_index;
+        let there = async || {
+            cluster
+                .status(member)
+                .await
+                .filter(|status| status.raft_applied_index >= goal)
+        };
         cluster.until("a member that has caught up", there).await;
     }
 
@@ -86,18 +126,42 @@ impl Run {
     pub(crate) async fn finish(self) -> History {
         self.cluster.leader().await;
         self.progress(30).await;
-        let Self { cluster, load, name, term: first, outage } = self;
-        let mut history = tokio::time::timeout(PATIENCE, load.finish()).await.unwrap_or_else(|_| {
-            panic!("{name}: the clients did not end within {PATIENCE:?}\n{}", cluster.said());
-        });
+        let Self {
+            cluster,
+            load,
+            name,
+            term: first,
+            outage,
+        } = self;
+        let mut history = tokio::time::timeout(PATIENCE, load.finish())
+            .await
+            .unwrap_or_else(|_| {
+                panic!(
+                    "{name}: the clients did not end within {PATIENCE:?}\n{}",
+                    cluster.said()
+                );
+            });
         cluster.agree().await;
         // A new leader extends leases. Other tests check by how much.
         history.lease_slack = (term(&cluster).await == first).then_some(LEASE_SLACK + outage);
         let violations = checker::check(&history);
         println!("{name}: {}", summary(&history));
-        let said: Vec<String> = violations.iter().take(20).map(ToString::to_string).collect();
-        assert!(violations.is_empty(), "{name}: {} violations:\n{}", violations.len(), said.join("\n"));
-        assert!(answered(&history) > 200, "{name}: only {} requests were answered", answered(&history));
+        let said: Vec<String> = violations
+            .iter()
+            .take(20)
+            .map(ToString::to_string)
+            .collect();
+        assert!(
+            violations.is_empty(),
+            "{name}: {} violations:\n{}",
+            violations.len(),
+            said.join("\n")
+        );
+        assert!(
+            answered(&history) > 200,
+            "{name}: only {} requests were answered",
+            answered(&history)
+        );
         history
     }
 }
@@ -105,22 +169,37 @@ impl Run {
 /// Returns the term of the leader.
 async fn term(cluster: &Cluster) -> u64 {
     let leader = cluster.leader().await;
-    cluster.until("a leader's status", async || cluster.status(leader).await).await.raft_term
+    cluster
+        .until("a leader's status", async || cluster.status(leader).await)
+        .await
+        .raft_term
 }
 
 /// Returns for each instant the time until the first write that was called after it was answered.
 pub(crate) fn gaps(history: &History, since: &[Instant]) -> Vec<Duration> {
     let gap = |since: &Instant| {
-        let writes = history.records.iter().filter(|record| record.called >= *since && is_answered_put(record));
-        Duration::from_micros(writes.map(|record| record.returned - since).min().unwrap_or(u64::MAX))
+        let writes = history
+            .records
+            .iter()
+            .filter(|record| record.called >= *since && is_answered_put(record));
+        Duration::from_micros(
+            writes
+                .map(|record| record.returned - since)
+                .min()
+                .unwrap_or(u64::MAX),
+        )
     };
     since.iter().map(gap).collect()
 }
 
 /// Returns the longest time between two answered writes in a period.
 pub(crate) fn longest_gap(history: &History, from: Instant, to: Instant) -> Duration {
-    let mut answers: Vec<Instant> =
-        history.records.iter().filter(|record| is_answered_put(record)).map(|record| record.returned).collect();
+    let mut answers: Vec<Instant> = history
+        .records
+        .iter()
+        .filter(|record| is_answered_put(record))
+        .map(|record| record.returned)
+        .collect();
     answers.retain(|at| (from..=to).contains(at));
     answers.sort_unstable();
     let longest = answers.windows(2).map(|pair| pair[1] - pair[0]).max();
@@ -131,22 +210,40 @@ pub(crate) fn longest_gap(history: &History, from: Instant, to: Instant) -> Dura
 pub(crate) fn report(what: &str, mut gaps: Vec<Duration>, bound: Duration) {
     gaps.sort_unstable();
     let at = |percent: usize| gaps[(gaps.len() * percent / 100).min(gaps.len() - 1)];
-    println!("{what}: write gap p50 {:?}, p99 {:?} of {}", at(50), at(99), gaps.len());
+    println!(
+        "{what}: write gap p50 {:?}, p99 {:?} of {}",
+        at(50),
+        at(99),
+        gaps.len()
+    );
     assert!(at(100) <= bound, "{what}: a write gap of {:?}", at(100));
 }
 
 fn is_answered_put(record: &checker::history::Record) -> bool {
-    matches!(record.outcome, Outcome::Answered(_)) && matches!(record.request.then[..], [Op::Put { .. }])
+    matches!(record.outcome, Outcome::Answered(_))
+        && matches!(record.request.then[..], [Op::Put { .. }])
 }
 
 fn answered(history: &History) -> usize {
-    history.records.iter().filter(|record| matches!(record.outcome, Outcome::Answered(_))).count()
+    history
+        .records
+        .iter()
+        .filter(|record| matches!(record.outcome, Outcome::Answered(_)))
+        .count()
 }
 
 fn summary(history: &History) -> String {
-    let unknown = history.records.iter().filter(|record| record.outcome == Outcome::Unknown).count();
-    let events: usize =
-        history.watches.iter().flat_map(|watch| &watch.deliveries).map(|delivery| delivery.events.len()).sum();
+    let unknown = history
+        .records
+        .iter()
+        .filter(|record| record.outcome == Outcome::Unknown)
+        .count();
+    let events: usize = history
+        .watches
+        .iter()
+        .flat_map(|watch| &watch.deliveries)
+        .map(|delivery| delivery.events.len())
+        .sum();
     format!(
         "{} requests answered, {unknown} of unknown outcome, {events} events watched, {} lease calls, {} holds of locks",
         answered(history),

@@ -1,14 +1,20 @@
-//! Members that were disconnected for so long that the leader no longer has the log entries. They must receive a snapshot.
+//! Members that were disconnected for so long that the leader no longer has the log entries. They
+//! must receive a snapshot.
 
 use super::network::Condition;
 use super::program::Program;
 use super::run::Run;
 
 /// Flags for frequent snapshots and a short log.
-const FLAGS: &[&str] = &["--snapshot-count", "100", "--snapshot-catchup-entries", "100"];
+const FLAGS: &[&str] = &[
+    "--snapshot-count",
+    "100",
+    "--snapshot-catchup-entries",
+    "100",
+];
 
-/// Starts a cluster with a short log. Returns also the number of writes after which the first entries are deleted: etcd 3.4 keeps 5000 entries,
-/// whatever the flags are.
+/// Starts a cluster with a short log. Returns also the number of writes after which the first
+/// entries are deleted: etcd 3.4 keeps 5000 entries, whatever the flags are.
 async fn forgetful(name: &'static str) -> (Run, u64) {
     match Program::chosen() {
         Program::Quorate => (Run::start(name, 3, 0, FLAGS).await, 1_500),
@@ -16,7 +22,8 @@ async fn forgetful(name: &'static str) -> (Run, u64) {
     }
 }
 
-/// K17: a member with watchers receives two snapshots directly one after the other. In the end all members have the same data.
+/// K17: a member with watchers receives two snapshots directly one after the other. In the end all
+/// members have the same data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k17_two_snapshots_in_a_row_bring_a_member_up_to_date() {
     let (mut run, enough) = forgetful("snapshots").await;
@@ -34,7 +41,8 @@ async fn k17_two_snapshots_in_a_row_bring_a_member_up_to_date() {
     run.finish().await;
 }
 
-/// K12, K17: a disconnected, running follower receives a snapshot. Its watchers receive all events, and each only once.
+/// K12, K17: a disconnected, running follower receives a snapshot. Its watchers receive all events,
+/// and each only once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k12_a_member_that_was_cut_off_is_sent_a_snapshot_and_its_watchers_miss_nothing() {
     let (mut run, enough) = forgetful("snapshot while watched").await;
@@ -52,13 +60,17 @@ async fn k12_a_member_that_was_cut_off_is_sent_a_snapshot_and_its_watchers_miss_
     run.finish().await;
 }
 
-/// Whether a member has received this many snapshots. That can take more rounds than snapshots: after a transfer, the leader keeps the log for a
-/// moment, and the member may be disconnected again before that ends.
+/// Whether a member has received this many snapshots. That can take more rounds than snapshots:
+/// after a transfer, the leader keeps the log for a moment, and the member may be disconnected
+/// again before that ends.
 fn was_sent(run: &Run, number: usize, snapshots: usize, rounds: usize) -> bool {
     if Program::chosen() == Program::Etcd {
         return rounds == snapshots;
     }
     let installed = run.cluster.members[number].has_said("installed a snapshot");
-    assert!(installed >= snapshots || rounds < 30, "{installed} snapshots were installed, not {snapshots}");
+    assert!(
+        installed >= snapshots || rounds < 30,
+        "{installed} snapshots were installed, not {snapshots}"
+    );
     installed >= snapshots
 }

@@ -9,23 +9,42 @@ use super::members::{CALM, Cluster};
 
 /// Runs etcdctl, which must succeed. Returns its output.
 async fn etcdctl(endpoints: &[String], arguments: &[&str]) -> String {
-    try_etcdctl(endpoints, arguments).await.unwrap_or_else(|said| panic!("etcdctl {} said {said}", arguments.join(" ")))
+    try_etcdctl(endpoints, arguments)
+        .await
+        .unwrap_or_else(|said| panic!("etcdctl {} said {said}", arguments.join(" ")))
 }
 
 /// Runs etcdctl. Returns its output, as an error if it failed.
 async fn try_etcdctl(endpoints: &[String], arguments: &[&str]) -> Result<String, String> {
     let mut command = Command::new("etcdctl");
     // Commands for single endpoints send the endpoint unchanged, with its scheme.
-    let endpoints: Vec<&str> = endpoints.iter().map(|url| url.trim_start_matches("http://")).collect();
-    command.env("ETCDCTL_API", "3").args(["--endpoints", &endpoints.join(",")]).args(arguments);
-    let run = move || command.output().expect("etcdctl is installed by tests/clients/install.sh");
-    let output = tokio::task::spawn_blocking(run).await.expect("etcdctl runs");
-    let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    if output.status.success() { Ok(stdout.into_owned()) } else { Err(format!("{stdout}{stderr}")) }
+    let endpoints: Vec<&str> = endpoints
+        .iter()
+        .map(|url| url.trim_start_matches("http://"))
+        .collect();
+    command
+        .env("ETCDCTL_API", "3")
+        .args(["--endpoints", &endpoints.join(",")])
+        .args(arguments);
+    let run = move || {
+        command
+            .output()
+            .expect("etcdctl is installed by tests/clients/install.sh")
+    };
+    let output = tokio::task::spawn_blocking(run)
+        .await
+        .expect("etcdctl runs");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    if output.status.success() {
+        Ok(stdout.into_owned())
+    } else {
+        Err(format!("{stdout}{stderr}"))
+    }
 }
 
-/// Runs etcdctl for a change of the membership. Returns none if the cluster refuses it for a moment. If the answer to an earlier attempt was lost,
-/// the error has the text `done`.
+/// Runs etcdctl for a change of the membership. Returns none if the cluster refuses it for a
+/// moment. If the answer to an earlier attempt was lost, the error has the text `done`.
 async fn changed(endpoints: &[String], arguments: &[&str], done: &str) -> Option<String> {
     match try_etcdctl(endpoints, arguments).await {
         Ok(said) => Some(said),
@@ -33,10 +52,14 @@ async fn changed(endpoints: &[String], arguments: &[&str], done: &str) -> Option
     }
 }
 
-/// Returns a member's id in the format of etcdctl. It comes from the list of the first three members, because a learner refuses to list members.
+/// Returns a member's id in the format of etcdctl. It comes from the list of the first three
+/// members, because a learner refuses to list members.
 async fn id_of(cluster: &Cluster, member: &Member) -> String {
     let list = etcdctl(&cluster.client_urls()[..3], &["member", "list"]).await;
-    let line = list.lines().find(|line| line.contains(&member.peer_url)).unwrap_or_else(|| panic!("{list}"));
+    let line = list
+        .lines()
+        .find(|line| line.contains(&member.peer_url))
+        .unwrap_or_else(|| panic!("{list}"));
     line.split(',').next().expect("an id").to_owned()
 }
 
@@ -51,31 +74,55 @@ async fn etcdctl_administers_a_cluster() {
         let list = etcdctl(&all, &["member", "list"]).await;
         (list.matches(", started, ").count() == 3).then_some(())
     };
-    cluster.until("a list of three that have started", all_started).await;
-    // This does not use --cluster, because then etcdctl uses the listed addresses with their scheme.
+    cluster
+        .until("a list of three that have started", all_started)
+        .await;
+    // This does not use --cluster, because then etcdctl uses the listed addresses with their
+    // scheme.
     let alike = async |question: &str, answer: &str| {
         let said = etcdctl(&all, &["endpoint", question, "--write-out", "json"]).await;
         let said: Value = serde_json::from_str(&said).expect("JSON");
-        let answers: Vec<u64> = said.as_array()?.iter().filter_map(|one| one.pointer(answer)?.as_u64()).collect();
+        let answers: Vec<u64> = said
+            .as_array()?
+            .iter()
+            .filter_map(|one| one.pointer(answer)?.as_u64())
+            .collect();
         (answers.len() == 3 && answers.iter().all(|one| *one == answers[0])).then_some(())
     };
-    cluster.until("a leader that all know", async || alike("status", "/Status/leader").await).await;
-    cluster.until("a hash that all have", async || alike("hashkv", "/HashKV/hash").await).await;
+    cluster
+        .until("a leader that all know", async || {
+            alike("status", "/Status/leader").await
+        })
+        .await;
+    cluster
+        .until("a hash that all have", async || {
+            alike("hashkv", "/HashKV/hash").await
+        })
+        .await;
 
     let leader = cluster.leader().await;
     let next = (leader + 1) % 3;
     let target = id_of(&cluster, &cluster.members[next]).await;
-    // etcdctl finds the leader among the endpoints, and sends it the request. A leader without recent contact with
-    // the others refuses.
+    // etcdctl finds the leader among the endpoints, and sends it the request. A leader without
+    // recent contact with the others refuses.
     let moves = async || try_etcdctl(&all, &["move-leader", &target]).await.ok();
     let moved = cluster.until("a change of the leader", moves).await;
     assert!(moved.contains("Leadership transferred"), "{moved}");
-    cluster.until("another leader", async || (cluster.leader().await == next).then_some(())).await;
+    cluster
+        .until("another leader", async || {
+            (cluster.leader().await == next).then_some(())
+        })
+        .await;
 
     let peer_url = cluster.members[3].peer_url.clone();
     let add = ["member", "add", "m3", "--learner", "--peer-urls", &peer_url];
-    // A member counts as unhealthy for some seconds after its start. Until then, the cluster refuses new members.
-    cluster.until("an addition", async || changed(&all, &add, "Peer URLs already exists").await).await;
+    // A member counts as unhealthy for some seconds after its start. Until then, the cluster
+    // refuses new members.
+    cluster
+        .until("an addition", async || {
+            changed(&all, &add, "Peer URLs already exists").await
+        })
+        .await;
     let is_listed = async || {
         let list = etcdctl(&all, &["member", "list"]).await;
         (list.contains("unstarted") && list.contains("true")).then_some(())
@@ -87,14 +134,30 @@ async fn etcdctl_administers_a_cluster() {
     let id = id_of(&cluster, &cluster.members[3]).await;
     let promote = ["member", "promote", &id];
     // This succeeds after the learner has caught up with the leader.
-    cluster.until("a promotion", async || changed(&all, &promote, "can only promote a learner member").await).await;
-    let status = cluster.until("a voter", async || cluster.status(3).await.filter(|status| !status.is_learner)).await;
+    cluster
+        .until("a promotion", async || {
+            changed(&all, &promote, "can only promote a learner member").await
+        })
+        .await;
+    let status = cluster
+        .until("a voter", async || {
+            cluster.status(3).await.filter(|status| !status.is_learner)
+        })
+        .await;
     assert!(status.leader != 0);
     cluster.agree().await;
     // This succeeds after the leader has had recent contact with the others.
-    cluster.until("a removal", async || changed(&all, &["member", "remove", &id], "member not found").await).await;
+    cluster
+        .until("a removal", async || {
+            changed(&all, &["member", "remove", &id], "member not found").await
+        })
+        .await;
     cluster.members[3].ended().await;
-    let is_gone = async || (etcdctl(&all, &["member", "list"]).await.lines().count() == 3).then_some(());
+    let is_gone =
+        async || (etcdctl(&all, &["member", "list"]).await.lines().count() == 3).then_some(());
     cluster.until("a list without it", is_gone).await;
-    assert_eq!(etcdctl(&all, &["get", "k", "--print-value-only"]).await, "v\n");
+    assert_eq!(
+        etcdctl(&all, &["get", "k", "--print-value-only"]).await,
+        "v\n"
+    );
 }

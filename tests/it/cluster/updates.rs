@@ -1,5 +1,5 @@
-//! An update under load, one member after the other: to the next release, back, and to the next one again. `make
-//! upgrade` builds both programs.
+//! An update under load, one member after the other: to the next release, back, and to the next one
+//! again. `make upgrade` builds both programs.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,11 @@ const MOVED: &str = "the cluster is at level 2 now";
 
 /// Returns the program of the release before the one under test.
 fn previous() -> Option<PathBuf> {
-    Some(std::env::var_os("QUORATE_PREVIOUS").expect("`make upgrade` names it").into())
+    Some(
+        std::env::var_os("QUORATE_PREVIOUS")
+            .expect("`make upgrade` names it")
+            .into(),
+    )
 }
 
 /// Ends a member, and starts `program` on its data.
@@ -44,7 +48,11 @@ async fn a_cluster_is_updated_member_by_member_and_can_go_back_until_its_level_r
         assert_eq!(member.has_said(MOVED), 0, "the level has risen too early");
     }
     for member in &run.cluster.members {
-        run.cluster.until("the next level", async || (member.has_said(MOVED) > 0).then_some(())).await;
+        run.cluster
+            .until("the next level", async || {
+                (member.has_said(MOVED) > 0).then_some(())
+            })
+            .await;
     }
     run.progress(30).await;
 
@@ -53,7 +61,11 @@ async fn a_cluster_is_updated_member_by_member_and_can_go_back_until_its_level_r
     run.cluster.start_member(0);
     let member = &mut run.cluster.members[0];
     assert!(!member.ended().await.success());
-    assert!(member.has_said("these data are at level 2; this build") > 0, "{}", member.said());
+    assert!(
+        member.has_said("these data are at level 2; this build") > 0,
+        "{}",
+        member.said()
+    );
     member.program = None;
     run.cluster.start_member(0);
     run.finish().await;

@@ -1,10 +1,11 @@
-//! Cases of authentication: its setup and its errors, then the same requests for every kind of user, then the end of
-//! tokens.
+//! Cases of authentication: its setup and its errors, then the same requests for every kind of
+//! user, then the end of tokens.
 
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
-    AlarmRequest, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
-    LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
+    AlarmRequest, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest,
+    LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest,
+    RequestOp, TxnRequest, WatchCreateRequest,
 };
 
 use super::cases::Case;
@@ -24,38 +25,76 @@ fn auth(name: &'static str, step: AuthStep) -> Case {
 }
 
 fn put(key: &'static str) -> PutRequest {
-    PutRequest { key: key.into(), value: "v".into(), ..PutRequest::default() }
+    PutRequest {
+        key: key.into(),
+        value: "v".into(),
+        ..PutRequest::default()
+    }
 }
 
 fn range(key: &'static str, end: &'static str) -> RangeRequest {
-    RangeRequest { key: key.into(), range_end: end.into(), ..RangeRequest::default() }
+    RangeRequest {
+        key: key.into(),
+        range_end: end.into(),
+        ..RangeRequest::default()
+    }
 }
 
 fn watch(key: &'static str, end: &'static str) -> Step {
-    Step::Watch(WatchCreateRequest { key: key.into(), range_end: end.into(), ..WatchCreateRequest::default() })
+    Step::Watch(WatchCreateRequest {
+        key: key.into(),
+        range_end: end.into(),
+        ..WatchCreateRequest::default()
+    })
 }
 
-/// Returns a transaction with a false condition: that "b" does not exist. The servers must still check the rights for its
-/// operations.
+/// Returns a transaction with a false condition: that "b" does not exist. The servers must still
+/// check the rights for its operations.
 fn would(request: Request) -> Step {
-    let compare = vec![Compare { key: "b".into(), ..Compare::default() }];
-    let success = vec![RequestOp { request: Some(request) }];
-    Step::Txn(TxnRequest { compare, success, failure: Vec::new() })
+    let compare = vec![Compare {
+        key: "b".into(),
+        ..Compare::default()
+    }];
+    let success = vec![RequestOp {
+        request: Some(request),
+    }];
+    Step::Txn(TxnRequest {
+        compare,
+        success,
+        failure: Vec::new(),
+    })
 }
 
 /// Returns all cases, grouped by user. The servers have no users at the beginning.
 pub(crate) fn acts() -> Vec<(&'static str, Vec<Case>)> {
-    let as_user = |name| (name, [vec![auth("as", AuthStep::As(name))], questions()].concat());
-    let mut acts = vec![("", setting_up()), ("nobody", [vec![auth("as", AuthStep::AsNobody)], questions()].concat())];
-    acts.extend(["stranger", "idle", "single", "reader", "writer", "blind", "root"].map(as_user));
+    let as_user = |name| {
+        (
+            name,
+            [vec![auth("as", AuthStep::As(name))], questions()].concat(),
+        )
+    };
+    let mut acts = vec![
+        ("", setting_up()),
+        (
+            "nobody",
+            [vec![auth("as", AuthStep::AsNobody)], questions()].concat(),
+        ),
+    ];
+    acts.extend(
+        [
+            "stranger", "idle", "single", "reader", "writer", "blind", "root",
+        ]
+        .map(as_user),
+    );
     acts.push(("at last", ends()));
     acts
 }
 
 fn setting_up() -> Vec<Case> {
     use AuthStep::{
-        Authenticate, Enable, RoleAdd, RoleDelete, RoleGet, RoleGrant, RoleList, RoleRevoke, Status, UserAdd,
-        UserAddWithoutPassword, UserChangePassword, UserDelete, UserGet, UserGrantRole, UserList, UserRevokeRole,
+        Authenticate, Enable, RoleAdd, RoleDelete, RoleGet, RoleGrant, RoleList, RoleRevoke,
+        Status, UserAdd, UserAddWithoutPassword, UserChangePassword, UserDelete, UserGet,
+        UserGrantRole, UserList, UserRevokeRole,
     };
     let leased = |key, lease| Step::Put(PutRequest { lease, ..put(key) });
     let mut cases = vec![
@@ -68,18 +107,32 @@ fn setting_up() -> Vec<Case> {
         auth("off: enable without the role", Enable),
         auth("off: unknown user", UserGet("none")),
         auth("off: delete an unknown user", UserDelete("none")),
-        auth("off: password of an unknown user", UserChangePassword("none", "x")),
+        auth(
+            "off: password of an unknown user",
+            UserChangePassword("none", "x"),
+        ),
         auth("off: role without a name", RoleAdd("")),
         auth("off: unknown role", RoleGet("none")),
         auth("off: delete an unknown role", RoleDelete("none")),
         auth("off: grant an unknown role", UserGrantRole("root", "none")),
-        auth("off: grant to an unknown user", UserGrantRole("none", "root")),
+        auth(
+            "off: grant to an unknown user",
+            UserGrantRole("none", "root"),
+        ),
         auth("off: grant root", UserGrantRole("root", "root")),
         auth("off: grant root again", UserGrantRole("root", "root")),
         auth("off: role root", RoleGet("root")),
-        auth("off: permission of an unknown role", RoleGrant("none", READ, "a", "")),
+        auth(
+            "off: permission of an unknown role",
+            RoleGrant("none", READ, "a", ""),
+        ),
     ];
-    for (user, role) in [("single", "key"), ("reader", "ro"), ("writer", "rw"), ("blind", "wo")] {
+    for (user, role) in [
+        ("single", "key"),
+        ("reader", "ro"),
+        ("writer", "rw"),
+        ("blind", "wo"),
+    ] {
         cases.extend([
             auth("off: add a role", RoleAdd(role)),
             auth("off: add a user", UserAdd(user, "p")),
@@ -90,12 +143,18 @@ fn setting_up() -> Vec<Case> {
     cases.extend([
         auth("off: add a role again", RoleAdd("ro")),
         auth("off: user without a role", UserAdd("idle", "p")),
-        auth("off: user without a password", UserAddWithoutPassword("certified")),
+        auth(
+            "off: user without a password",
+            UserAddWithoutPassword("certified"),
+        ),
         auth("off: a key", RoleGrant("key", READ, "b", "")),
         auth("off: a range", RoleGrant("ro", READ, "a", "g")),
         auth("off: the next range", RoleGrant("ro", READ, "g", "m")),
         auth("off: a range to write", RoleGrant("rw", WRITE, "a", "m")),
-        auth("off: the same to read as well", RoleGrant("rw", READ_WRITE, "a", "m")),
+        auth(
+            "off: the same to read as well",
+            RoleGrant("rw", READ_WRITE, "a", "m"),
+        ),
         auth("off: all that follows", RoleGrant("wo", WRITE, "a", "\0")),
         auth("off: one more", RoleGrant("wo", READ, "x", "y")),
         auth("off: revoke another range", RoleRevoke("wo", "x", "")),
@@ -105,8 +164,20 @@ fn setting_up() -> Vec<Case> {
         auth("off: roles", RoleList),
         auth("off: users", UserList),
         auth("off: user", UserGet("writer")),
-        ("off: lease", Step::Grant(LeaseGrantRequest { id: LEASE, ttl: 600 })),
-        ("off: other lease", Step::Grant(LeaseGrantRequest { id: OTHER_LEASE, ttl: 600 })),
+        (
+            "off: lease",
+            Step::Grant(LeaseGrantRequest {
+                id: LEASE,
+                ttl: 600,
+            }),
+        ),
+        (
+            "off: other lease",
+            Step::Grant(LeaseGrantRequest {
+                id: OTHER_LEASE,
+                ttl: 600,
+            }),
+        ),
         ("off: key on the lease", leased("b", LEASE)),
         ("off: key on the other lease", leased("z", OTHER_LEASE)),
         auth("enable", Enable),
@@ -115,13 +186,20 @@ fn setting_up() -> Vec<Case> {
         auth("unknown user", Authenticate("none", "x")),
         auth("user without a password", Authenticate("certified", "x")),
     ]);
-    let users = [("root", "r"), ("idle", "p"), ("single", "p"), ("reader", "p"), ("writer", "p"), ("blind", "p")];
+    let users = [
+        ("root", "r"),
+        ("idle", "p"),
+        ("single", "p"),
+        ("reader", "p"),
+        ("writer", "p"),
+        ("blind", "p"),
+    ];
     cases.extend(users.map(|(name, password)| auth("authenticate", Authenticate(name, password))));
     cases
 }
 
-/// Returns the requests that each kind of user sends. None may change the store of only one server when the servers
-/// differ.
+/// Returns the requests that each kind of user sends. None may change the store of only one server
+/// when the servers differ.
 fn questions() -> Vec<Case> {
     vec![
         ("get", Step::Range(range("b", ""))),
@@ -132,40 +210,137 @@ fn questions() -> Vec<Case> {
         ("get elsewhere", Step::Range(range("z", ""))),
         ("put", Step::Put(put("c"))),
         ("put elsewhere", Step::Put(put("y"))),
-        ("put and see", Step::Put(PutRequest { prev_kv: true, ..put("c") })),
-        ("put on a lease", Step::Put(PutRequest { lease: LEASE, ..put("b") })),
-        ("put on another lease", Step::Put(PutRequest { lease: OTHER_LEASE, ..put("c") })),
-        ("delete", Step::Delete(DeleteRangeRequest { key: "d".into(), ..Default::default() })),
-        ("delete and see", Step::Delete(DeleteRangeRequest { key: "d".into(), range_end: "e".into(), prev_kv: true })),
+        (
+            "put and see",
+            Step::Put(PutRequest {
+                prev_kv: true,
+                ..put("c")
+            }),
+        ),
+        (
+            "put on a lease",
+            Step::Put(PutRequest {
+                lease: LEASE,
+                ..put("b")
+            }),
+        ),
+        (
+            "put on another lease",
+            Step::Put(PutRequest {
+                lease: OTHER_LEASE,
+                ..put("c")
+            }),
+        ),
+        (
+            "delete",
+            Step::Delete(DeleteRangeRequest {
+                key: "d".into(),
+                ..Default::default()
+            }),
+        ),
+        (
+            "delete and see",
+            Step::Delete(DeleteRangeRequest {
+                key: "d".into(),
+                range_end: "e".into(),
+                prev_kv: true,
+            }),
+        ),
         ("empty transaction", Step::Txn(TxnRequest::default())),
         ("would get", would(Request::RequestRange(range("c", "")))),
-        ("would get elsewhere", would(Request::RequestRange(range("z", "")))),
+        (
+            "would get elsewhere",
+            would(Request::RequestRange(range("z", ""))),
+        ),
         ("would put", would(Request::RequestPut(put("c")))),
         ("would put elsewhere", would(Request::RequestPut(put("z")))),
-        ("would put and see", would(Request::RequestPut(PutRequest { prev_kv: true, ..put("c") }))),
-        ("would put on another lease", would(Request::RequestPut(PutRequest { lease: OTHER_LEASE, ..put("c") }))),
+        (
+            "would put and see",
+            would(Request::RequestPut(PutRequest {
+                prev_kv: true,
+                ..put("c")
+            })),
+        ),
+        (
+            "would put on another lease",
+            would(Request::RequestPut(PutRequest {
+                lease: OTHER_LEASE,
+                ..put("c")
+            })),
+        ),
         (
             "would put elsewhere, inside",
             would(Request::RequestTxn(TxnRequest {
-                failure: vec![RequestOp { request: Some(Request::RequestPut(put("z"))) }],
+                failure: vec![RequestOp {
+                    request: Some(Request::RequestPut(put("z"))),
+                }],
                 ..TxnRequest::default()
             })),
         ),
         ("watch", watch("b", "")),
         ("watch a range", watch("a", "m")),
         ("watch what follows", watch("b", "\0")),
-        ("grant a lease", Step::Grant(LeaseGrantRequest { id: LEASE, ttl: i64::MAX })),
-        ("revoke no lease", Step::Revoke(LeaseRevokeRequest { id: 77 })),
-        ("renew", Step::KeepAlive(LeaseKeepAliveRequest { id: LEASE })),
-        ("renew another", Step::KeepAlive(LeaseKeepAliveRequest { id: OTHER_LEASE })),
-        ("renew none", Step::KeepAlive(LeaseKeepAliveRequest { id: 77 })),
-        ("look at a lease", Step::TimeToLive(LeaseTimeToLiveRequest { id: LEASE, keys: false })),
-        ("see its keys", Step::TimeToLive(LeaseTimeToLiveRequest { id: LEASE, keys: true })),
-        ("see another's keys", Step::TimeToLive(LeaseTimeToLiveRequest { id: OTHER_LEASE, keys: true })),
+        (
+            "grant a lease",
+            Step::Grant(LeaseGrantRequest {
+                id: LEASE,
+                ttl: i64::MAX,
+            }),
+        ),
+        (
+            "revoke no lease",
+            Step::Revoke(LeaseRevokeRequest { id: 77 }),
+        ),
+        (
+            "renew",
+            Step::KeepAlive(LeaseKeepAliveRequest { id: LEASE }),
+        ),
+        (
+            "renew another",
+            Step::KeepAlive(LeaseKeepAliveRequest { id: OTHER_LEASE }),
+        ),
+        (
+            "renew none",
+            Step::KeepAlive(LeaseKeepAliveRequest { id: 77 }),
+        ),
+        (
+            "look at a lease",
+            Step::TimeToLive(LeaseTimeToLiveRequest {
+                id: LEASE,
+                keys: false,
+            }),
+        ),
+        (
+            "see its keys",
+            Step::TimeToLive(LeaseTimeToLiveRequest {
+                id: LEASE,
+                keys: true,
+            }),
+        ),
+        (
+            "see another's keys",
+            Step::TimeToLive(LeaseTimeToLiveRequest {
+                id: OTHER_LEASE,
+                keys: true,
+            }),
+        ),
         ("leases", Step::Leases),
-        ("compact", Step::Compact(CompactionRequest { revision: 9999, physical: false })),
+        (
+            "compact",
+            Step::Compact(CompactionRequest {
+                revision: 9999,
+                physical: false,
+            }),
+        ),
         ("alarms", Step::Alarm(AlarmRequest::default())),
-        ("end an alarm", Step::Alarm(AlarmRequest { action: 2, member_id: 0, alarm: 1 })),
+        (
+            "end an alarm",
+            Step::Alarm(AlarmRequest {
+                action: 2,
+                member_id: 0,
+                alarm: 1,
+            }),
+        ),
         ("members", Step::Members),
         ("status", Step::Status),
         ("checksum", Step::HashKv),
@@ -184,8 +359,8 @@ fn questions() -> Vec<Case> {
 
 fn ends() -> Vec<Case> {
     use AuthStep::{
-        As, AsNobody, Authenticate, Disable, Enable, RoleDelete, RoleGrant, RoleRevoke, UserChangePassword, UserDelete,
-        UserGet, UserRevokeRole,
+        As, AsNobody, Authenticate, Disable, Enable, RoleDelete, RoleGrant, RoleRevoke,
+        UserChangePassword, UserDelete, UserGet, UserRevokeRole,
     };
     let get = || Step::Range(range("b", ""));
     vec![
@@ -230,35 +405,111 @@ fn ends() -> Vec<Case> {
 }
 
 /// A known difference: releases, users, cases and reason.
-type Known = (&'static [Release], &'static [&'static str], &'static [&'static str], &'static str);
+type Known = (
+    &'static [Release],
+    &'static [&'static str],
+    &'static [&'static str],
+    &'static str,
+);
 
 /// Intended differences. 3.6.14 checks all permissions that are checked here.
 pub(crate) const KNOWN_DIFFERENCES: &[Known] = &[
-    (&Release::ALL, &["nobody"], &["empty transaction"], "here everything needs a user, even what does nothing"),
-    (&[Release::V3_4], &["", "nobody", "stranger"], &["off: status", "auth status"], NO_STATUS),
+    (
+        &Release::ALL,
+        &["nobody"],
+        &["empty transaction"],
+        "here everything needs a user, even what does nothing",
+    ),
+    (
+        &[Release::V3_4],
+        &["", "nobody", "stranger"],
+        &["off: status", "auth status"],
+        NO_STATUS,
+    ),
     (&[Release::V3_4], KNOWN, &["auth status"], NO_STATUS),
     (&[Release::V3_4], &["root"], &["auth status"], NO_STATUS),
-    (OLD, &["nobody"], &["grant a lease", "revoke no lease", "alarms", "compact", "end an alarm"], OPEN),
     (
         OLD,
-        &["nobody", "stranger"],
-        &["renew", "renew none", "look at a lease", "see its keys", "members", "status"],
+        &["nobody"],
+        &[
+            "grant a lease",
+            "revoke no lease",
+            "alarms",
+            "compact",
+            "end an alarm",
+        ],
         OPEN,
     ),
     (
         OLD,
         &["nobody", "stranger"],
-        &["renew another", "see another's keys", "leases", "checksum", "move the leader"],
+        &[
+            "renew",
+            "renew none",
+            "look at a lease",
+            "see its keys",
+            "members",
+            "status",
+        ],
         OPEN,
     ),
-    (&[Release::V3_4], &["stranger"], &["alarms", "end an alarm"], OPEN),
-    (OLD, KNOWN, &["see another's keys", "leases", "checksum", "move the leader", "compact", "end an alarm"], OPEN),
+    (
+        OLD,
+        &["nobody", "stranger"],
+        &[
+            "renew another",
+            "see another's keys",
+            "leases",
+            "checksum",
+            "move the leader",
+        ],
+        OPEN,
+    ),
+    (
+        &[Release::V3_4],
+        &["stranger"],
+        &["alarms", "end an alarm"],
+        OPEN,
+    ),
+    (
+        OLD,
+        KNOWN,
+        &[
+            "see another's keys",
+            "leases",
+            "checksum",
+            "move the leader",
+            "compact",
+            "end an alarm",
+        ],
+        OPEN,
+    ),
     (OLD, &["idle", "single", "reader"], &["renew"], OPEN),
-    (OLD, &["idle", "single", "reader", "writer"], &["renew another"], OPEN),
+    (
+        OLD,
+        &["idle", "single", "reader", "writer"],
+        &["renew another"],
+        OPEN,
+    ),
     (OLD, &["idle", "blind"], &["see its keys"], OPEN),
-    (OLD, &["single", "reader", "writer"], &["would put elsewhere, inside"], "CVE-2026-33343"),
-    (OLD, &["single", "reader", "writer"], &["watch what follows"], "GHSA-xg4h-6gfc-h4m8"),
-    (OLD, &["writer"], &["would put on another lease"], "CVE-2026-44283"),
+    (
+        OLD,
+        &["single", "reader", "writer"],
+        &["would put elsewhere, inside"],
+        "CVE-2026-33343",
+    ),
+    (
+        OLD,
+        &["single", "reader", "writer"],
+        &["watch what follows"],
+        "GHSA-xg4h-6gfc-h4m8",
+    ),
+    (
+        OLD,
+        &["writer"],
+        &["would put on another lease"],
+        "CVE-2026-44283",
+    ),
     (
         &[Release::V3_5],
         &["nobody", "stranger"],
@@ -275,5 +526,6 @@ pub(crate) const KNOWN_DIFFERENCES: &[Known] = &[
 const OLD: &[Release] = &[Release::V3_4, Release::V3_5];
 /// All users but root.
 const KNOWN: &[&str] = &["idle", "single", "reader", "writer", "blind"];
-const OPEN: &str = "open to more users, or to everybody, before CVE-2026-33413 and its like were mended";
+const OPEN: &str =
+    "open to more users, or to everybody, before CVE-2026-33413 and its like were mended";
 const NO_STATUS: &str = "3.4 has no such method";

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, RangeRequest};
-use proto::v3electionpb::{CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest};
+use proto::v3electionpb::{
+    CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest,
+};
 use proto::v3lockpb::{LockRequest, UnlockRequest};
 
 use super::cases::Case;
@@ -17,7 +19,10 @@ fn grant(id: i64) -> Step {
 }
 
 fn lock(name: &'static str, lease: i64) -> Step {
-    Step::Lock(LockRequest { name: bytes(name), lease })
+    Step::Lock(LockRequest {
+        name: bytes(name),
+        lease,
+    })
 }
 
 fn unlock(key: &'static str) -> Step {
@@ -25,7 +30,11 @@ fn unlock(key: &'static str) -> Step {
 }
 
 fn campaign(lease: i64, value: &'static str) -> Step {
-    Step::Campaign(CampaignRequest { name: bytes("el"), lease, value: bytes(value) })
+    Step::Campaign(CampaignRequest {
+        name: bytes("el"),
+        lease,
+        value: bytes(value),
+    })
 }
 
 fn leader_of(name: &'static str) -> Step {
@@ -34,7 +43,11 @@ fn leader_of(name: &'static str) -> Step {
 
 /// Returns a request for all keys in a range, with their revisions, values and leases.
 fn look(key: &'static str, end: &'static str) -> Step {
-    Step::Range(RangeRequest { key: bytes(key), range_end: bytes(end), ..RangeRequest::default() })
+    Step::Range(RangeRequest {
+        key: bytes(key),
+        range_end: bytes(end),
+        ..RangeRequest::default()
+    })
 }
 
 /// Returns all cases, for servers at revision `head`.
@@ -45,8 +58,8 @@ pub(crate) fn cases(head: i64) -> Vec<Case> {
 /// Number of revisions that the cases of locks write.
 const LOCKS_WRITE: i64 = 7;
 
-/// Returns the cases of locks. One is missing: the holder requests its lock again. Quorate records that in the claim's key with a new revision
-/// (`recipes/src/claim.rs`), and etcd does not.
+/// Returns the cases of locks. One is missing: the holder requests its lock again. Quorate records
+/// that in the claim's key with a new revision (`recipes/src/claim.rs`), and etcd does not.
 fn locks() -> Vec<Case> {
     vec![
         ("lock: leases", grant(0x51)),
@@ -62,7 +75,10 @@ fn locks() -> Vec<Case> {
         ("lock: unlock the other", unlock("lk/nested/52")),
         ("lock: empty name", lock("", 0x51)),
         ("lock: of an empty name", look("/", "0")),
-        ("lock: end of the session", Step::Revoke(LeaseRevokeRequest { id: 0x51 })),
+        (
+            "lock: end of the session",
+            Step::Revoke(LeaseRevokeRequest { id: 0x51 }),
+        ),
         ("lock: after the end", lock("lk", 0x51)),
         ("lock: with the other", lock("lk", 0x52)),
         ("lock: what is left", look("lk/", "lk0")),
@@ -70,29 +86,54 @@ fn locks() -> Vec<Case> {
 }
 
 fn elections(head: i64) -> Vec<Case> {
-    let key = |key, rev| LeaderKey { name: bytes("el"), key: bytes(key), rev, lease: 0x52 };
+    let key = |key, rev| LeaderKey {
+        name: bytes("el"),
+        key: bytes(key),
+        rev,
+        lease: 0x52,
+    };
     let leader = move |rev| Some(key("el/52", rev));
-    let proclaim = |leader, value| Step::Proclaim(ProclaimRequest { leader, value: bytes(value) });
+    let proclaim = |leader, value| {
+        Step::Proclaim(ProclaimRequest {
+            leader,
+            value: bytes(value),
+        })
+    };
     let resign = |leader| Step::Resign(ResignRequest { leader });
     vec![
         ("election: nobody leads", leader_of("el")),
         ("election: unknown lease", campaign(998, "v")),
         ("election: campaign", campaign(0x52, "one")),
         ("election: campaign again", campaign(0x52, "one")),
-        ("election: campaign with another value", campaign(0x52, "two")),
+        (
+            "election: campaign with another value",
+            campaign(0x52, "two"),
+        ),
         ("election: leader", leader_of("el")),
         ("election: leader of another", leader_of("other")),
         ("election: proclaim", proclaim(leader(head + 1), "three")),
-        ("election: proclaim of another term", proclaim(leader(head), "late")),
-        ("election: proclaim of another key", proclaim(Some(key("el/53", head + 1)), "late")),
-        ("election: proclaim without a leader", proclaim(None, "late")),
+        (
+            "election: proclaim of another term",
+            proclaim(leader(head), "late"),
+        ),
+        (
+            "election: proclaim of another key",
+            proclaim(Some(key("el/53", head + 1)), "late"),
+        ),
+        (
+            "election: proclaim without a leader",
+            proclaim(None, "late"),
+        ),
         ("election: leader after that", leader_of("el")),
         ("election: resign of another term", resign(leader(head))),
         ("election: resign without a leader", resign(None)),
         ("election: still there", look("el/", "el0")),
         ("election: resign", resign(leader(head + 1))),
         ("election: resign again", resign(leader(head + 1))),
-        ("election: proclaim afterwards", proclaim(leader(head + 1), "late")),
+        (
+            "election: proclaim afterwards",
+            proclaim(leader(head + 1), "late"),
+        ),
         ("election: nobody leads now", leader_of("el")),
     ]
 }

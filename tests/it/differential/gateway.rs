@@ -1,4 +1,5 @@
-//! Cases of the JSON gateway: both servers must return the same status and the same document, except values that always differ between two servers.
+//! Cases of the JSON gateway: both servers must return the same status and the same document,
+//! except values that always differ between two servers.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use super::target::Release;
 /// Timeout of an answer.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Requests, in order. Each uses the state after the previous ones. The texts of parser errors are not compared: see [`comparable`].
+/// Requests, in order. Each uses the state after the previous ones. The texts of parser errors are
+/// not compared: see [`comparable`].
 pub(crate) const REQUESTS: &[(&str, &str)] = &[
     ("kv/range", ""),
     ("kv/range", "null"),
@@ -24,16 +26,34 @@ pub(crate) const REQUESTS: &[(&str, &str)] = &[
     ("kv/put", r#"{"key":"Zm9vMg==","value":"","prevKv":true}"#),
     ("kv/put", r#"{"value":"YmFy"}"#),
     ("kv/put", r#"{"key":"Zm9v","lease":"77"}"#),
-    ("kv/put", r#"{"key":"Zm9v","ignore_value":true,"value":"YQ=="}"#),
+    (
+        "kv/put",
+        r#"{"key":"Zm9v","ignore_value":true,"value":"YQ=="}"#,
+    ),
     ("kv/range", r#"{"key":"Zm9v"}"#),
     ("kv/range", r#"{"key":"Zm9v"} and more"#),
-    ("kv/range", r#"{"key":"Zm9v","unknown":[{"a":1}],"keys_only":true}"#),
-    ("kv/range", r#"{"key":"AA==","range_end":"AA==","sort_order":"DESCEND","sort_target":"MOD"}"#),
-    ("kv/range", r#"{"key":"AA==","rangeEnd":"AA==","sortOrder":2,"sortTarget":3,"limit":1}"#),
-    ("kv/range", r#"{"key":"AA==","range_end":"AA==","count_only":true}"#),
+    (
+        "kv/range",
+        r#"{"key":"Zm9v","unknown":[{"a":1}],"keys_only":true}"#,
+    ),
+    (
+        "kv/range",
+        r#"{"key":"AA==","range_end":"AA==","sort_order":"DESCEND","sort_target":"MOD"}"#,
+    ),
+    (
+        "kv/range",
+        r#"{"key":"AA==","rangeEnd":"AA==","sortOrder":2,"sortTarget":3,"limit":1}"#,
+    ),
+    (
+        "kv/range",
+        r#"{"key":"AA==","range_end":"AA==","count_only":true}"#,
+    ),
     ("kv/range", r#"{"key":"bm9uZQ=="}"#),
     ("kv/range", r#"{"key":"Zm9v","revision":"1000"}"#),
-    ("kv/range", r#"{"key":"Zm9v","revision":2,"serializable":true}"#),
+    (
+        "kv/range",
+        r#"{"key":"Zm9v","revision":2,"serializable":true}"#,
+    ),
     (
         "kv/txn",
         r#"{"compare":[{"target":"VALUE","key":"Zm9v","value":"YmF6"}],
@@ -45,8 +65,14 @@ pub(crate) const REQUESTS: &[(&str, &str)] = &[
         r#"{"compare":[{"target":"VERSION","result":"GREATER","key":"Zm9v","version":"9"}],
             "failure":[{"request_delete_range":{"key":"dA==","prev_kv":true}}]}"#,
     ),
-    ("kv/txn", r#"{"success":[{"request_put":{"key":"YQ=="}},{"request_put":{"key":"YQ=="}}]}"#),
-    ("kv/txn", r#"{"success":[{"request_txn":{"success":[{"request_range":{"key":"Zm9v"}}]}}]}"#),
+    (
+        "kv/txn",
+        r#"{"success":[{"request_put":{"key":"YQ=="}},{"request_put":{"key":"YQ=="}}]}"#,
+    ),
+    (
+        "kv/txn",
+        r#"{"success":[{"request_txn":{"success":[{"request_range":{"key":"Zm9v"}}]}}]}"#,
+    ),
     ("kv/deleterange", r#"{"key":"Zm9vMg==","prev_kv":true}"#),
     ("kv/deleterange", r#"{"key":"bm9uZQ=="}"#),
     ("lease/grant", r#"{"TTL":600,"ID":7}"#),
@@ -72,29 +98,49 @@ pub(crate) const REQUESTS: &[(&str, &str)] = &[
     ("kv/range/", "{}"),
 ];
 
-/// Sends `body` to `path`. Returns status and lines of the answer, without values that differ between any two servers, or from `release` by design.
+/// Sends `body` to `path`. Returns status and lines of the answer, without values that differ
+/// between any two servers, or from `release` by design.
 pub(crate) async fn answer(base: &str, path: &str, body: &str, release: Release) -> String {
     let mut answer = String::new();
     let mut stream = open(base, path, body).await;
-    tokio::time::timeout(PATIENCE, stream.read_to_string(&mut answer)).await.expect("an end").expect("an answer");
+    tokio::time::timeout(PATIENCE, stream.read_to_string(&mut answer))
+        .await
+        .expect("an end")
+        .expect("an answer");
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
     // For a failed precondition, the gateway of etcd 3.4 returns 412. From 3.6 on it returns 400.
-    let status = head.split(' ').nth(1).map(|status| if status == "412" { "400" } else { status }).expect("a status");
+    let status = head
+        .split(' ')
+        .nth(1)
+        .map(|status| if status == "412" { "400" } else { status })
+        .expect("a status");
     // For an unknown path, the gateway of etcd 3.4 returns no document.
     if body.trim() == "Not Found" || body.contains(r#""message":"Not Found""#) {
         return status.to_owned();
     }
-    let lines: Vec<String> =
-        body.lines().filter(|line| !line.is_empty()).map(|line| comparable(path, line, release)).collect();
+    let lines: Vec<String> = body
+        .lines()
+        .filter(|line| !line.is_empty())
+        .map(|line| comparable(path, line, release))
+        .collect();
     format!("{status} {lines:?}")
 }
 
 /// Returns the first `count` lines of the stream at `path`.
-pub(crate) async fn lines(base: &str, path: &str, body: &str, count: usize, release: Release) -> Vec<String> {
+pub(crate) async fn lines(
+    base: &str,
+    path: &str,
+    body: &str,
+    count: usize,
+    release: Release,
+) -> Vec<String> {
     let mut lines = BufReader::new(open(base, path, body).await).lines();
     let mut found = Vec::new();
     while found.len() < count {
-        let line = tokio::time::timeout(PATIENCE, lines.next_line()).await.expect("a line").expect("no error");
+        let line = tokio::time::timeout(PATIENCE, lines.next_line())
+            .await
+            .expect("a line")
+            .expect("no error");
         let line = line.expect("the stream goes on");
         if line.starts_with('{') {
             found.push(comparable(path, &line, release));
@@ -105,22 +151,34 @@ pub(crate) async fn lines(base: &str, path: &str, body: &str, count: usize, rele
 
 /// Sends a request over HTTP/1.0, so that the body has no chunks and ends with the connection.
 async fn open(base: &str, path: &str, body: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(base.trim_start_matches("http://")).await.expect("a connection");
+    let mut stream = TcpStream::connect(base.trim_start_matches("http://"))
+        .await
+        .expect("a connection");
     let length = body.len();
     let request = format!("POST /v3/{path} HTTP/1.0\r\ncontent-length: {length}\r\n\r\n{body}");
-    stream.write_all(request.as_bytes()).await.expect("a request");
+    stream
+        .write_all(request.as_bytes())
+        .await
+        .expect("a request");
     stream
 }
 
-/// Returns a document without ids and terms. For an error of the parser, it returns only that there was one.
+/// Returns a document without ids and terms. For an error of the parser, it returns only that there
+/// was one.
 fn comparable(path: &str, line: &str, release: Release) -> String {
-    let mut document: Value = serde_json::from_str(line).unwrap_or_else(|error| panic!("{path}: {line}: {error}"));
+    let mut document: Value =
+        serde_json::from_str(line).unwrap_or_else(|error| panic!("{path}: {line}: {error}"));
     if let Some(header) = header(&mut document) {
         for name in ["cluster_id", "member_id", "raft_term"] {
-            header.remove(name).unwrap_or_else(|| panic!("no {name} in the header of {path}"));
+            header
+                .remove(name)
+                .unwrap_or_else(|| panic!("no {name} in the header of {path}"));
         }
     }
-    if let Some(refusal) = document.as_object_mut().filter(|document| document.contains_key("code")) {
+    if let Some(refusal) = document
+        .as_object_mut()
+        .filter(|document| document.contains_key("code"))
+    {
         refusal.remove("details");
         if release == Release::V3_6 {
             // Field of the former gateway. Clients still read it.
@@ -135,6 +193,10 @@ fn comparable(path: &str, line: &str, release: Release) -> String {
 }
 
 fn header(document: &mut Value) -> Option<&mut serde_json::Map<String, Value>> {
-    let message = if document.get("result").is_some() { &mut document["result"] } else { document };
+    let message = if document.get("result").is_some() {
+        &mut document["result"]
+    } else {
+        document
+    };
     message.get_mut("header")?.as_object_mut()
 }

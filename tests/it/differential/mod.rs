@@ -1,12 +1,14 @@
-//! Runs the same requests on etcd and on Quorate, and compares all fields of the answers, with the error texts. The releases of etcd are 3.4.23,
-//! 3.5.1 and, on machines with Go, 3.6.14.
+//! Runs the same requests on etcd and on Quorate, and compares all fields of the answers, with the
+//! error texts. The releases of etcd are 3.4.23, 3.5.1 and, on machines with Go, 3.6.14.
 //!
-//! First come edge cases with names, then a long random program over a few keys, then watches of the whole history. Quorate follows etcd 3.6. If that
-//! differs from an older release by design, [`KNOWN_DIFFERENCES`] has the case and the reason. A listed case without a difference fails too, so the
-//! list stays correct.
+//! First come edge cases with names, then a long random program over a few keys, then watches of
+//! the whole history. Quorate follows etcd 3.6. If that differs from an older release by design,
+//! [`KNOWN_DIFFERENCES`] has the case and the reason. A listed case without a difference fails too,
+//! so the list stays correct.
 //!
-//! The random program leaves out two differences. etcd refuses transactions that write a key twice, but it misses two of them: a put under a deletion
-//! without an upper end, and a put in one inner transaction with a deletion in a later one. It refuses the reverse order. Quorate refuses all of
+//! The random program leaves out two differences. etcd refuses transactions that write a key twice,
+//! but it misses two of them: a put under a deletion without an upper end, and a put in one inner
+//! transaction with a deletion in a later one. It refuses the reverse order. Quorate refuses all of
 //! them, so a key changes at most once in a revision.
 
 mod auth;
@@ -32,8 +34,16 @@ const KNOWN_DIFFERENCES: &[(&[Release], &str, &str)] = &[
         "election: campaign with another value",
         "the header is of the revision that proclaimed the value; etcd's is of its look before that",
     ),
-    (&[Release::V3_4], "alarm: raise nothing", "etcd 3.4 keeps an alarm of no kind, 3.6 does nothing"),
-    (&[Release::V3_4], "alarm: end nothing", "etcd 3.4 has kept an alarm of no kind, 3.6 has not"),
+    (
+        &[Release::V3_4],
+        "alarm: raise nothing",
+        "etcd 3.4 keeps an alarm of no kind, 3.6 does nothing",
+    ),
+    (
+        &[Release::V3_4],
+        "alarm: end nothing",
+        "etcd 3.4 has kept an alarm of no kind, 3.6 has not",
+    ),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -54,27 +64,47 @@ async fn answers_are_etcds_of(release: Release) {
     compare(release, &mut theirs, &mut ours, cases::cases()).await;
 
     for (number, step) in random::program(0x5eed, 3_000).into_iter().enumerate() {
-        let (expected, got) = (theirs.run(&step).await, ours.run(&step).await);
+        let expected = theirs.run(&step).await;
+        let got = ours.run(&step).await;
         // If a transaction has several errors, releases before 3.6 may return another one.
         let is_refused = |answer: &str| !answer.starts_with("TxnResponse");
-        if release == Release::V3_6 || !(matches!(step, Step::Txn(_)) && is_refused(&expected) && is_refused(&got)) {
-            assert_eq!(got, expected, "step {number} of the random program: {step:?}");
+        if release == Release::V3_6
+            || !(matches!(step, Step::Txn(_)) && is_refused(&expected) && is_refused(&got))
+        {
+            assert_eq!(
+                got, expected,
+                "step {number} of the random program: {step:?}"
+            );
         }
     }
     let head = ours.revision().await;
     assert!(head > 500, "the program has written too little: {head}");
     for (name, create) in watches::watches(head) {
-        let (expected, got) = (theirs.watch(&create).await, ours.watch(&create).await);
+        let expected = theirs.watch(&create).await;
+        let got = ours.watch(&create).await;
         assert_eq!(got, expected, "watch {name}: {create:?}");
     }
 }
 
 /// Runs cases on both servers. All differences must be in the list.
-async fn compare(release: Release, theirs: &mut Target, ours: &mut Target, cases: Vec<cases::Case>) {
-    let is_known =
-        |name| KNOWN_DIFFERENCES.iter().any(|(releases, case, _)| releases.contains(&release) && *case == name);
+async fn compare(
+    release: Release,
+    theirs: &mut Target,
+    ours: &mut Target,
+    cases: Vec<cases::Case>,
+) {
+    let is_known = |name| {
+        KNOWN_DIFFERENCES
+            .iter()
+            .any(|(releases, case, _)| releases.contains(&release) && *case == name)
+    };
     let wrong = unexpected(theirs, ours, cases, is_known).await;
-    assert!(wrong.is_empty(), "{release:?}, {} cases:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{release:?}, {} cases:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
 }
 
 /// Runs cases on both servers. Returns the unexpected differences. A known difference must occur.
@@ -86,9 +116,12 @@ async fn unexpected(
 ) -> Vec<String> {
     let mut wrong = Vec::new();
     for (name, step) in cases {
-        let (expected, got) = (theirs.run(&step).await, ours.run(&step).await);
+        let expected = theirs.run(&step).await;
+        let got = ours.run(&step).await;
         if (expected != got) != is_known(name) {
-            wrong.push(format!("{name}: {step:?}\n  etcd    {expected}\n  quorate {got}"));
+            wrong.push(format!(
+                "{name}: {step:?}\n  etcd    {expected}\n  quorate {got}"
+            ));
         }
     }
     wrong
@@ -112,10 +145,19 @@ async fn who_may_do_what_is_etcds() {
                 })
             };
             let unexpected = unexpected(&mut theirs, &mut ours, cases, is_known).await;
-            wrong.extend(unexpected.into_iter().map(|difference| format!("{release:?} {who}: {difference}")));
+            wrong.extend(
+                unexpected
+                    .into_iter()
+                    .map(|difference| format!("{release:?} {who}: {difference}")),
+            );
         }
     }
-    assert!(wrong.is_empty(), "{} cases:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{} cases:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -133,19 +175,37 @@ async fn progress_of_watches_is_etcds() {
             for _ in 0..3 {
                 target.write("k").await;
             }
-            target.run(&Step::Compact(CompactionRequest { revision: 3, physical: true })).await;
+            target
+                .run(&Step::Compact(CompactionRequest {
+                    revision: 3,
+                    physical: true,
+                }))
+                .await;
         }
         for (name, script) in progress::SCRIPTS {
-            let (expected, got) = (progress::told(&mut theirs, script).await, progress::told(&mut ours, script).await);
+            let expected = progress::told(&mut theirs, script).await;
+            let got = progress::told(&mut ours, script).await;
             let mut known = progress::KNOWN_DIFFERENCES.iter();
-            let is_known = known.any(|(releases, case, _)| releases.contains(&release) && case == name);
+            let is_known =
+                known.any(|(releases, case, _)| releases.contains(&release) && case == name);
             if (expected != got) != is_known {
-                wrong.push(format!("{release:?}, {name}\n  etcd\n{expected}  quorate\n{got}"));
+                wrong.push(format!(
+                    "{release:?}, {name}\n  etcd\n{expected}  quorate\n{got}"
+                ));
             }
         }
-        assert_eq!(progress::notices(&mut ours).await, progress::notices(&mut theirs).await, "{release:?}");
+        assert_eq!(
+            progress::notices(&mut ours).await,
+            progress::notices(&mut theirs).await,
+            "{release:?}"
+        );
     }
-    assert!(wrong.is_empty(), "{} cases:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{} cases:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -183,18 +243,29 @@ async fn the_json_of_both_gateways_is_the_same_of(release: Release) {
     }
     let mut wrong = Vec::new();
     for (path, body) in gateway::REQUESTS {
-        // The gateway of etcd 3.6 refuses it. Quorate treats it as an empty message, like older releases.
+        // The gateway of etcd 3.6 refuses it. Quorate treats it as an empty message, like older
+        // releases.
         if release == Release::V3_6 && *body == "null" {
             continue;
         }
         let expected = gateway::answer(&etcd.url, path, body, release).await;
         let got = gateway::answer(&server.url, path, body, release).await;
         if expected != got {
-            wrong.push(format!("{path} {body}\n  etcd    {expected}\n  quorate {got}"));
+            wrong.push(format!(
+                "{path} {body}\n  etcd    {expected}\n  quorate {got}"
+            ));
         }
     }
-    assert!(wrong.is_empty(), "{release:?}, {} requests:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{release:?}, {} requests:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
     let watch = r#"{"create_request":{"key":"AA==","range_end":"AA==","start_revision":"4","prev_kv":true}}"#;
     let expected = gateway::lines(&etcd.url, "watch", watch, 2, release).await;
-    assert_eq!(gateway::lines(&server.url, "watch", watch, 2, release).await, expected);
+    assert_eq!(
+        gateway::lines(&server.url, "watch", watch, 2, release).await,
+        expected
+    );
 }

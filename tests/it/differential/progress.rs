@@ -1,10 +1,12 @@
-//! Cases of progress notifications. Kubernetes serves lists from its cache by them. They check which notifications arrive, with which watch id and
-//! revision, and when none arrive.
+//! Cases of progress notifications. Kubernetes serves lists from its cache by them. They check
+//! which notifications arrive, with which watch id and revision, and when none arrive.
 
 use std::collections::BTreeSet;
 
 use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchResponse};
+use proto::etcdserverpb::{
+    WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchResponse,
+};
 
 use super::stream::Stream;
 use super::target::{Release, Target};
@@ -36,17 +38,56 @@ pub(crate) enum Act {
 pub(crate) const SCRIPTS: &[(&str, &[Act])] = &[
     ("no watcher", &[Act::Ask]),
     ("a watcher", &[Act::Watch(1, From::Now), Act::Ask, Act::Ask]),
-    ("a watcher after an event", &[Act::Watch(1, From::Now), Act::Put(1), Act::Ask]),
-    ("watchers", &[Act::Watch(1, From::Now), Act::Watch(2, From::Now), Act::Put(2), Act::Ask]),
-    ("a watcher that caught up", &[Act::Watch(1, From::Past), Act::Ask]),
-    ("a watcher of what is to come", &[Act::Watch(1, From::ToCome), Act::Ask]),
-    ("one of them of what is to come", &[Act::Watch(1, From::Now), Act::Watch(2, From::ToCome), Act::Ask]),
-    ("a compacted watcher", &[Act::Watch(1, From::Now), Act::Watch(2, From::Compacted), Act::Ask]),
+    (
+        "a watcher after an event",
+        &[Act::Watch(1, From::Now), Act::Put(1), Act::Ask],
+    ),
+    (
+        "watchers",
+        &[
+            Act::Watch(1, From::Now),
+            Act::Watch(2, From::Now),
+            Act::Put(2),
+            Act::Ask,
+        ],
+    ),
+    (
+        "a watcher that caught up",
+        &[Act::Watch(1, From::Past), Act::Ask],
+    ),
+    (
+        "a watcher of what is to come",
+        &[Act::Watch(1, From::ToCome), Act::Ask],
+    ),
+    (
+        "one of them of what is to come",
+        &[
+            Act::Watch(1, From::Now),
+            Act::Watch(2, From::ToCome),
+            Act::Ask,
+        ],
+    ),
+    (
+        "a compacted watcher",
+        &[
+            Act::Watch(1, From::Now),
+            Act::Watch(2, From::Compacted),
+            Act::Ask,
+        ],
+    ),
     (
         "a compacted watcher that was cancelled",
-        &[Act::Watch(1, From::Now), Act::Watch(2, From::Compacted), Act::Cancel(2), Act::Ask],
+        &[
+            Act::Watch(1, From::Now),
+            Act::Watch(2, From::Compacted),
+            Act::Cancel(2),
+            Act::Ask,
+        ],
     ),
-    ("a watcher that was cancelled", &[Act::Watch(1, From::Now), Act::Cancel(1), Act::Ask]),
+    (
+        "a watcher that was cancelled",
+        &[Act::Watch(1, From::Now), Act::Cancel(1), Act::Ask],
+    ),
 ];
 
 /// Intended differences, with the releases.
@@ -58,15 +99,21 @@ pub(crate) const KNOWN_DIFFERENCES: &[(&[Release], &str, &str)] = &[
     (BEFORE_3_6, "a watcher that was cancelled", EAGER),
 ];
 const BEFORE_3_6: &[Release] = &[Release::V3_4, Release::V3_5];
-const EAGER: &str = "these releases answer whether or not the watchers of the stream are that far (issue 15220)";
+const EAGER: &str =
+    "these releases answer whether or not the watchers of the stream are that far (issue 15220)";
 
-/// Key with its own watcher. When the watcher receives its change, the server has answered all earlier requests, if it answers them at all.
+/// Key with its own watcher. When the watcher receives its change, the server has answered all
+/// earlier requests, if it answers them at all.
 const MARK: &str = "mark";
 const MARK_ID: i64 = 1000;
 
 /// Returns the messages of a server during a script.
 pub(crate) async fn told(target: &mut Target, script: &[Act]) -> String {
-    let mut run = Run { stream: target.open_watch(), target, said: Vec::new() };
+    let mut run = Run {
+        stream: target.open_watch(),
+        target,
+        said: Vec::new(),
+    };
     for act in script {
         match *act {
             Act::Watch(id, from) => run.watch(id, from).await,
@@ -81,7 +128,9 @@ pub(crate) async fn told(target: &mut Target, script: &[Act]) -> String {
                 run.said[first..].sort();
             }
             Act::Ask => {
-                run.stream.ask(RequestUnion::ProgressRequest(WatchProgressRequest {})).await;
+                run.stream
+                    .ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
+                    .await;
                 run.mark().await;
             }
         }
@@ -89,17 +138,29 @@ pub(crate) async fn told(target: &mut Target, script: &[Act]) -> String {
     run.said.concat()
 }
 
-/// Returns the progress notifications of an idle server: watch ids and revisions. Two of three watchers have requested them.
+/// Returns the progress notifications of an idle server: watch ids and revisions. Two of three
+/// watchers have requested them.
 pub(crate) async fn notices(target: &mut Target) -> BTreeSet<(i64, i64)> {
     let stream = target.open_watch();
-    let mut run = Run { stream, target, said: Vec::new() };
+    let mut run = Run {
+        stream,
+        target,
+        said: Vec::new(),
+    };
     for (id, progress_notify) in [(1, true), (2, false), (3, true)] {
-        run.create(WatchCreateRequest { progress_notify, ..watch("k", id) }).await;
+        run.create(WatchCreateRequest {
+            progress_notify,
+            ..watch("k", id)
+        })
+        .await;
     }
     let mut told = BTreeSet::new();
     while told.len() < 2 {
         let response = run.stream.next().await.expect("a notice");
-        told.insert((response.watch_id, response.header.expect("a header").revision));
+        told.insert((
+            response.watch_id,
+            response.header.expect("a header").revision,
+        ));
     }
     told
 }
@@ -121,7 +182,11 @@ impl Run<'_> {
             From::ToCome => head + 1000,
             From::Compacted => 1,
         };
-        self.create(WatchCreateRequest { start_revision, ..watch("k", id) }).await;
+        self.create(WatchCreateRequest {
+            start_revision,
+            ..watch("k", id)
+        })
+        .await;
         match from {
             From::Now | From::ToCome => {}
             From::Past => self.until(|response| !response.events.is_empty()).await,
@@ -132,18 +197,23 @@ impl Run<'_> {
     async fn create(&mut self, create: WatchCreateRequest) {
         let id = create.watch_id;
         self.stream.ask(RequestUnion::CreateRequest(create)).await;
-        self.until(|response| response.created && response.watch_id == id).await;
+        self.until(|response| response.created && response.watch_id == id)
+            .await;
     }
 
     async fn cancel(&mut self, watch_id: i64) {
-        self.stream.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id })).await;
-        self.until(|response| response.canceled && response.watch_id == watch_id).await;
+        self.stream
+            .ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id }))
+            .await;
+        self.until(|response| response.canceled && response.watch_id == watch_id)
+            .await;
     }
 
     async fn mark(&mut self) {
         self.create(watch(MARK, MARK_ID)).await;
         self.target.write(MARK).await;
-        self.until(|response| response.watch_id == MARK_ID && !response.events.is_empty()).await;
+        self.until(|response| response.watch_id == MARK_ID && !response.events.is_empty())
+            .await;
         self.cancel(MARK_ID).await;
     }
 
@@ -154,9 +224,20 @@ impl Run<'_> {
                 panic!("nothing came for long, after:\n{}", self.said.concat())
             };
             if response.watch_id != MARK_ID {
-                let WatchResponse { header, watch_id, created, canceled, compact_revision, events, .. } = &response;
+                let WatchResponse {
+                    header,
+                    watch_id,
+                    created,
+                    canceled,
+                    compact_revision,
+                    events,
+                    ..
+                } = &response;
                 let revision = header.as_ref().map_or(0, |header| header.revision);
-                let events: Vec<_> = events.iter().map(|event| event.kv.as_ref().map(|kv| kv.mod_revision)).collect();
+                let events: Vec<_> = events
+                    .iter()
+                    .map(|event| event.kv.as_ref().map(|kv| kv.mod_revision))
+                    .collect();
                 self.said.push(format!(
                     "{watch_id} at {revision}: created {created} canceled {canceled} compacted {compact_revision} {events:?}\n"
                 ));
@@ -169,5 +250,9 @@ impl Run<'_> {
 }
 
 fn watch(key: &'static str, watch_id: i64) -> WatchCreateRequest {
-    WatchCreateRequest { key: key.into(), watch_id, ..WatchCreateRequest::default() }
+    WatchCreateRequest {
+        key: key.into(),
+        watch_id,
+        ..WatchCreateRequest::default()
+    }
 }

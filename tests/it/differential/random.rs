@@ -5,8 +5,8 @@ use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::range_request::SortOrder;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
-    CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
-    PutRequest, RangeRequest, RequestOp, TxnRequest,
+    CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest,
+    LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 
 use super::target::Step;
@@ -16,13 +16,17 @@ const DEPTH: u32 = 2;
 
 struct Generator {
     state: u64,
-    /// Upper bound of the revision. Reads and compactions use revisions up to it, so some exist and some do not.
+    /// Upper bound of the revision. Reads and compactions use revisions up to it, so some exist and
+    /// some do not.
     steps: i64,
 }
 
 /// Returns `length` steps.
 pub(crate) fn program(seed: u64, length: usize) -> Vec<Step> {
-    let mut generator = Generator { state: seed, steps: 0 };
+    let mut generator = Generator {
+        state: seed,
+        steps: 0,
+    };
     (0..length)
         .map(|_| {
             generator.steps += 1;
@@ -33,7 +37,10 @@ pub(crate) fn program(seed: u64, length: usize) -> Vec<Step> {
 
 impl Generator {
     fn below(&mut self, bound: u64) -> u64 {
-        self.state = self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.state = self
+            .state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         (self.state >> 33) % bound
     }
 
@@ -67,12 +74,19 @@ impl Generator {
             6..=9 => Step::Range(self.range()),
             10 | 11 => Step::Delete(self.delete()),
             12..=15 => Step::Txn(self.txn(DEPTH)),
-            16 => Step::Grant(LeaseGrantRequest { id: self.lease(), ttl: 10_000 }),
+            16 => Step::Grant(LeaseGrantRequest {
+                id: self.lease(),
+                ttl: 10_000,
+            }),
             17 => Step::Revoke(LeaseRevokeRequest { id: self.lease() }),
-            18 => Step::TimeToLive(LeaseTimeToLiveRequest { id: self.lease(), keys: true }),
-            _ if self.chance(8) => {
-                Step::Compact(CompactionRequest { revision: self.steps / 2, physical: self.chance(4) })
-            }
+            18 => Step::TimeToLive(LeaseTimeToLiveRequest {
+                id: self.lease(),
+                keys: true,
+            }),
+            _ if self.chance(8) => Step::Compact(CompactionRequest {
+                revision: self.steps / 2,
+                physical: self.chance(4),
+            }),
             _ => Step::Leases,
         }
     }
@@ -80,7 +94,11 @@ impl Generator {
     fn put(&mut self) -> PutRequest {
         PutRequest {
             key: self.key(),
-            value: if self.chance(8) { Bytes::new() } else { Bytes::from(format!("v{}", self.below(5))) },
+            value: if self.chance(8) {
+                Bytes::new()
+            } else {
+                Bytes::from(format!("v{}", self.below(5)))
+            },
             lease: if self.chance(4) { self.lease() } else { 0 },
             prev_kv: self.chance(2),
             ignore_value: self.chance(10),
@@ -93,8 +111,16 @@ impl Generator {
             key: self.key(),
             range_end: self.end(),
             limit: if self.chance(3) { self.number(5) } else { 0 },
-            revision: if self.chance(3) { self.steps / 2 + self.number(40) } else { 0 },
-            sort_order: if self.chance(3) { SortOrder::Descend.into() } else { 0 },
+            revision: if self.chance(3) {
+                self.steps / 2 + self.number(40)
+            } else {
+                0
+            },
+            sort_order: if self.chance(3) {
+                SortOrder::Descend.into()
+            } else {
+                0
+            },
             keys_only: self.chance(6),
             count_only: self.chance(8),
             serializable: self.chance(4),
@@ -105,13 +131,24 @@ impl Generator {
     }
 
     fn delete(&mut self) -> DeleteRangeRequest {
-        DeleteRangeRequest { key: self.key(), range_end: self.end(), prev_kv: self.chance(2) }
+        DeleteRangeRequest {
+            key: self.key(),
+            range_end: self.end(),
+            prev_kv: self.chance(2),
+        }
     }
 
     fn bounded_delete(&mut self) -> DeleteRangeRequest {
         let delete = self.delete();
         let is_open = delete.range_end.as_ref() == [0];
-        DeleteRangeRequest { range_end: if is_open { Bytes::new() } else { delete.range_end.clone() }, ..delete }
+        DeleteRangeRequest {
+            range_end: if is_open {
+                Bytes::new()
+            } else {
+                delete.range_end.clone()
+            },
+            ..delete
+        }
     }
 
     fn txn(&mut self, depth: u32) -> TxnRequest {
@@ -119,9 +156,14 @@ impl Generator {
             let length = generator.below(4);
             (0..length).map(|_| generator.op(depth)).collect()
         };
-        let (success, failure) = (ops(self), ops(self));
+        let success = ops(self);
+        let failure = ops(self);
         let compares = self.below(3);
-        TxnRequest { compare: (0..compares).map(|_| self.compare()).collect(), success, failure }
+        TxnRequest {
+            compare: (0..compares).map(|_| self.compare()).collect(),
+            success,
+            failure,
+        }
     }
 
     fn op(&mut self, depth: u32) -> RequestOp {
@@ -133,23 +175,40 @@ impl Generator {
             _ if depth > 0 => Request::RequestTxn(self.txn(depth - 1)),
             _ => Request::RequestRange(self.range()),
         };
-        RequestOp { request: Some(request) }
+        RequestOp {
+            request: Some(request),
+        }
     }
 
     fn compare(&mut self) -> Compare {
-        let results = [CompareResult::Equal, CompareResult::Greater, CompareResult::Less, CompareResult::NotEqual];
+        let results = [
+            CompareResult::Equal,
+            CompareResult::Greater,
+            CompareResult::Less,
+            CompareResult::NotEqual,
+        ];
         let (target, operand) = match self.below(5) {
             0 => (CompareTarget::Version, TargetUnion::Version(self.number(3))),
-            1 => (CompareTarget::Create, TargetUnion::CreateRevision(self.steps / 2)),
+            1 => (
+                CompareTarget::Create,
+                TargetUnion::CreateRevision(self.steps / 2),
+            ),
             2 => (CompareTarget::Mod, TargetUnion::ModRevision(self.steps / 2)),
-            3 => (CompareTarget::Value, TargetUnion::Value(format!("v{}", self.below(5)).into())),
+            3 => (
+                CompareTarget::Value,
+                TargetUnion::Value(format!("v{}", self.below(5)).into()),
+            ),
             _ => (CompareTarget::Lease, TargetUnion::Lease(self.lease())),
         };
         Compare {
             result: results[usize::try_from(self.below(4)).expect("a small number")].into(),
             target: target.into(),
             key: self.key(),
-            range_end: if self.chance(3) { self.end() } else { Bytes::new() },
+            range_end: if self.chance(3) {
+                self.end()
+            } else {
+                Bytes::new()
+            },
             target_union: Some(operand),
         }
     }

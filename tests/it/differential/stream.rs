@@ -30,13 +30,25 @@ impl Stream {
     pub(crate) fn open(mut client: WatchClient<Signed>) -> Self {
         let (requests, queue) = mpsc::channel(REQUESTS_MAX);
         let mut request = Request::new(ReceiverStream::new(queue));
-        request.metadata_mut().insert("hasleader", "true".parse().expect("text"));
-        let opening = tokio::spawn(async move { client.watch(request).await.expect("a watch").into_inner() });
-        Self { requests, opening: Some(opening), responses: None }
+        request
+            .metadata_mut()
+            .insert("hasleader", "true".parse().expect("text"));
+        let opening =
+            tokio::spawn(async move { client.watch(request).await.expect("a watch").into_inner() });
+        Self {
+            requests,
+            opening: Some(opening),
+            responses: None,
+        }
     }
 
     pub(crate) async fn ask(&self, request: RequestUnion) {
-        self.requests.send(WatchRequest { request_union: Some(request) }).await.expect("a stream that goes on");
+        self.requests
+            .send(WatchRequest {
+                request_union: Some(request),
+            })
+            .await
+            .expect("a stream that goes on");
     }
 
     /// Returns the next response, or none after a timeout.
@@ -50,6 +62,10 @@ impl Stream {
             self.opening = None;
         }
         let responses = self.responses.as_mut().expect("it was opened");
-        responses.message().await.expect("a watch that goes on").expect("a watch that goes on")
+        responses
+            .message()
+            .await
+            .expect("a watch that goes on")
+            .expect("a watch that goes on")
     }
 }

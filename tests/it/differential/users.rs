@@ -7,9 +7,10 @@ use parking_lot::Mutex;
 use proto::authpb::{Permission, UserAddOptions};
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::{
-    AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGetRequest,
-    AuthRoleGrantPermissionRequest, AuthRoleListRequest, AuthRoleRevokePermissionRequest, AuthStatusRequest,
-    AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest, AuthUserGetRequest,
+    AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest,
+    AuthRoleGetRequest, AuthRoleGrantPermissionRequest, AuthRoleListRequest,
+    AuthRoleRevokePermissionRequest, AuthStatusRequest, AuthUserAddRequest,
+    AuthUserChangePasswordRequest, AuthUserDeleteRequest, AuthUserGetRequest,
     AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest, AuthenticateRequest,
 };
 use tonic::metadata::AsciiMetadataValue;
@@ -23,7 +24,8 @@ use super::target::answer;
 /// A request to the Auth service, or a change of the user for the next requests.
 #[derive(Clone, Debug)]
 pub(crate) enum AuthStep {
-    /// The next requests use the newest token of this user, or an invalid one if the user never had any.
+    /// The next requests use the newest token of this user, or an invalid one if the user never had
+    /// any.
     As(&'static str),
     /// The next requests have no token.
     AsNobody,
@@ -75,7 +77,11 @@ pub(crate) struct Users {
 
 impl Users {
     pub(crate) fn new(channel: Channel, signer: Signer) -> Self {
-        Self { auth: AuthClient::with_interceptor(channel, signer.clone()), signer, tokens: BTreeMap::new() }
+        Self {
+            auth: AuthClient::with_interceptor(channel, signer.clone()),
+            signer,
+            tokens: BTreeMap::new(),
+        }
     }
 
     fn sign_as(&self, token: Option<AsciiMetadataValue>) -> String {
@@ -88,22 +94,31 @@ impl Users {
         let auth = &mut self.auth;
         macro_rules! ask {
             ($method:ident, $request:expr) => {
-                answer(auth.$method($request).await, |answered| &mut answered.header)
+                answer(auth.$method($request).await, |answered| {
+                    &mut answered.header
+                })
             };
         }
         let text = str::to_owned;
         match *step {
             AuthStep::As(user) => {
                 let stranger = || AsciiMetadataValue::from_static("a token that is none");
-                self.sign_as(Some(self.tokens.get(user).cloned().unwrap_or_else(stranger)))
+                self.sign_as(Some(
+                    self.tokens.get(user).cloned().unwrap_or_else(stranger),
+                ))
             }
             AuthStep::AsNobody => self.sign_as(None),
             AuthStep::Authenticate(name, password) => {
-                let mut answered =
-                    auth.authenticate(AuthenticateRequest { name: text(name), password: text(password) }).await;
+                let mut answered = auth
+                    .authenticate(AuthenticateRequest {
+                        name: text(name),
+                        password: text(password),
+                    })
+                    .await;
                 if let Ok(answered) = &mut answered {
                     let token = std::mem::take(&mut answered.get_mut().token);
-                    self.tokens.insert(name, token.parse().expect("a token is text"));
+                    self.tokens
+                        .insert(name, token.parse().expect("a token is text"));
                 }
                 answer(answered, |authenticated| &mut authenticated.header)
             }
@@ -111,36 +126,92 @@ impl Users {
             AuthStep::Disable => ask!(auth_disable, AuthDisableRequest {}),
             AuthStep::Status => ask!(auth_status, AuthStatusRequest {}),
             AuthStep::UserAdd(name, password) => {
-                ask!(user_add, AuthUserAddRequest { name: text(name), password: text(password), ..Default::default() })
+                ask!(
+                    user_add,
+                    AuthUserAddRequest {
+                        name: text(name),
+                        password: text(password),
+                        ..Default::default()
+                    }
+                )
             }
             AuthStep::UserAddWithoutPassword(name) => {
                 let options = Some(UserAddOptions { no_password: true });
-                ask!(user_add, AuthUserAddRequest { name: text(name), options, ..Default::default() })
+                ask!(
+                    user_add,
+                    AuthUserAddRequest {
+                        name: text(name),
+                        options,
+                        ..Default::default()
+                    }
+                )
             }
-            AuthStep::UserDelete(name) => ask!(user_delete, AuthUserDeleteRequest { name: text(name) }),
+            AuthStep::UserDelete(name) => {
+                ask!(user_delete, AuthUserDeleteRequest { name: text(name) })
+            }
             AuthStep::UserGet(name) => ask!(user_get, AuthUserGetRequest { name: text(name) }),
             AuthStep::UserList => ask!(user_list, AuthUserListRequest {}),
             AuthStep::UserChangePassword(name, password) => {
-                let (name, password) = (text(name), text(password));
-                ask!(user_change_password, AuthUserChangePasswordRequest { name, password, ..Default::default() })
+                let name = text(name);
+                let password = text(password);
+                ask!(
+                    user_change_password,
+                    AuthUserChangePasswordRequest {
+                        name,
+                        password,
+                        ..Default::default()
+                    }
+                )
             }
             AuthStep::UserGrantRole(user, role) => {
-                ask!(user_grant_role, AuthUserGrantRoleRequest { user: text(user), role: text(role) })
+                ask!(
+                    user_grant_role,
+                    AuthUserGrantRoleRequest {
+                        user: text(user),
+                        role: text(role)
+                    }
+                )
             }
             AuthStep::UserRevokeRole(name, role) => {
-                ask!(user_revoke_role, AuthUserRevokeRoleRequest { name: text(name), role: text(role) })
+                ask!(
+                    user_revoke_role,
+                    AuthUserRevokeRoleRequest {
+                        name: text(name),
+                        role: text(role)
+                    }
+                )
             }
             AuthStep::RoleAdd(name) => ask!(role_add, AuthRoleAddRequest { name: text(name) }),
-            AuthStep::RoleDelete(role) => ask!(role_delete, AuthRoleDeleteRequest { role: text(role) }),
+            AuthStep::RoleDelete(role) => {
+                ask!(role_delete, AuthRoleDeleteRequest { role: text(role) })
+            }
             AuthStep::RoleGet(role) => ask!(role_get, AuthRoleGetRequest { role: text(role) }),
             AuthStep::RoleList => ask!(role_list, AuthRoleListRequest {}),
             AuthStep::RoleGrant(name, perm_type, key, range_end) => {
-                let perm = Some(Permission { perm_type, key: key.into(), range_end: range_end.into() });
-                ask!(role_grant_permission, AuthRoleGrantPermissionRequest { name: text(name), perm })
+                let perm = Some(Permission {
+                    perm_type,
+                    key: key.into(),
+                    range_end: range_end.into(),
+                });
+                ask!(
+                    role_grant_permission,
+                    AuthRoleGrantPermissionRequest {
+                        name: text(name),
+                        perm
+                    }
+                )
             }
             AuthStep::RoleRevoke(role, key, range_end) => {
-                let (key, range_end) = (key.into(), range_end.into());
-                ask!(role_revoke_permission, AuthRoleRevokePermissionRequest { role: text(role), key, range_end })
+                let key = key.into();
+                let range_end = range_end.into();
+                ask!(
+                    role_revoke_permission,
+                    AuthRoleRevokePermissionRequest {
+                        role: text(role),
+                        key,
+                        range_end
+                    }
+                )
             }
         }
     }

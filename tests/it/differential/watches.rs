@@ -14,15 +14,56 @@ pub(crate) fn watches(head: i64) -> Vec<(&'static str, WatchCreateRequest)> {
     };
     vec![
         ("from a revision", all()),
-        ("with previous versions", WatchCreateRequest { prev_kv: true, ..all() }),
-        ("of one key", WatchCreateRequest { key: "p/3".into(), range_end: Bytes::new(), ..all() }),
-        ("without deletions", WatchCreateRequest { filters: vec![FilterType::Nodelete.into()], ..all() }),
-        ("from now on", WatchCreateRequest { start_revision: 0, ..all() }),
-        ("from what is compacted", WatchCreateRequest { start_revision: 1, ..all() }),
-        ("of an empty range", WatchCreateRequest { range_end: "a".into(), ..all() }),
+        (
+            "with previous versions",
+            WatchCreateRequest {
+                prev_kv: true,
+                ..all()
+            },
+        ),
+        (
+            "of one key",
+            WatchCreateRequest {
+                key: "p/3".into(),
+                range_end: Bytes::new(),
+                ..all()
+            },
+        ),
+        (
+            "without deletions",
+            WatchCreateRequest {
+                filters: vec![FilterType::Nodelete.into()],
+                ..all()
+            },
+        ),
+        (
+            "from now on",
+            WatchCreateRequest {
+                start_revision: 0,
+                ..all()
+            },
+        ),
+        (
+            "from what is compacted",
+            WatchCreateRequest {
+                start_revision: 1,
+                ..all()
+            },
+        ),
+        (
+            "of an empty range",
+            WatchCreateRequest {
+                range_end: "a".into(),
+                ..all()
+            },
+        ),
         (
             "of everything",
-            WatchCreateRequest { key: Bytes::from_static(b"\0"), range_end: Bytes::from_static(b"\0"), ..all() },
+            WatchCreateRequest {
+                key: Bytes::from_static(b"\0"),
+                range_end: Bytes::from_static(b"\0"),
+                ..all()
+            },
         ),
     ]
 }

@@ -1,5 +1,5 @@
-//! The members of one run. This file starts, stops, pauses and kills their processes, and sends them the requests of
-//! clients. `disks` has the events on their disks.
+//! The members of one run. This file starts, stops, pauses and kills their processes, and sends
+//! them the requests of clients. `disks` has the events on their disks.
 
 mod disks;
 
@@ -93,13 +93,25 @@ pub(crate) enum Unanswered {
 impl Cluster {
     pub(crate) fn new(seed: u64, trace: Trace) -> Self {
         let network = Network::new(Rng::for_part(seed, "network"), trace.clone());
-        Self { slots: Arc::default(), network, trace, seed }
+        Self {
+            slots: Arc::default(),
+            network,
+            trace,
+            seed,
+        }
     }
 
     /// Adds a member that was never started.
     pub(crate) fn add(&self, site: Site) {
         let place = site.place;
-        let slot = Slot { site, lives: 0, running: None, planned_cut: None, earlier: None, may_be_removed: false };
+        let slot = Slot {
+            site,
+            lives: 0,
+            running: None,
+            planned_cut: None,
+            earlier: None,
+            may_be_removed: false,
+        };
         self.slots.lock().insert(place, slot);
     }
 
@@ -110,25 +122,38 @@ impl Cluster {
     /// Returns the members that run and accept requests.
     pub(crate) fn processes(&self) -> Vec<(Place, Process)> {
         let slots = self.slots.lock();
-        let running = slots.iter().filter_map(|(place, slot)| Some((*place, slot.running.as_ref()?.process.clone()?)));
+        let running = slots
+            .iter()
+            .filter_map(|(place, slot)| Some((*place, slot.running.as_ref()?.process.clone()?)));
         running.collect()
     }
 
     pub(crate) fn process(&self, place: Place) -> Option<Process> {
-        self.slots.lock().get(&place)?.running.as_ref()?.process.clone()
+        self.slots
+            .lock()
+            .get(&place)?
+            .running
+            .as_ref()?
+            .process
+            .clone()
     }
 
-    /// Returns the members in the membership of the most advanced running member. Empty if no member runs.
+    /// Returns the members in the membership of the most advanced running member. Empty if no
+    /// member runs.
     pub(crate) fn members(&self) -> Vec<Member> {
         let processes = self.processes().into_iter();
         let newest = processes.max_by_key(|(_, process)| process.handle.status().applied);
-        newest.map(|(_, process)| process.handle.cluster().members()).unwrap_or_default()
+        newest
+            .map(|(_, process)| process.handle.cluster().members())
+            .unwrap_or_default()
     }
 
     /// Returns the voters and their ids, according to [`Self::members`].
     pub(crate) fn voters(&self) -> BTreeMap<Place, MemberId> {
         let voters = self.members().into_iter().filter(|member| member.votes);
-        voters.filter_map(|member| Some((place_of(member.info.peer_urls.first()?), member.id))).collect()
+        voters
+            .filter_map(|member| Some((place_of(member.info.peer_urls.first()?), member.id)))
+            .collect()
     }
 
     /// Allows the other members to remove a member.
@@ -146,27 +171,42 @@ impl Cluster {
     }
 
     pub(crate) fn is_down(&self, place: Place) -> bool {
-        self.slots.lock().get(&place).is_some_and(|slot| slot.running.is_none())
+        self.slots
+            .lock()
+            .get(&place)
+            .is_some_and(|slot| slot.running.is_none())
     }
 
     pub(crate) fn disk(&self, place: Place) -> Option<Disk> {
-        self.slots.lock().get(&place).map(|slot| slot.site.disk.clone())
+        self.slots
+            .lock()
+            .get(&place)
+            .map(|slot| slot.site.disk.clone())
     }
 
     pub(crate) fn disks(&self) -> Vec<(Place, Disk)> {
-        self.slots.lock().iter().map(|(place, slot)| (*place, slot.site.disk.clone())).collect()
+        self.slots
+            .lock()
+            .iter()
+            .map(|(place, slot)| (*place, slot.site.disk.clone()))
+            .collect()
     }
 
     /// Returns the running member with this id.
     pub(crate) fn place_of(&self, id: MemberId) -> Option<Place> {
         let processes = self.processes().into_iter();
-        processes.filter(|(_, process)| process.handle.header().member_id == id).map(|(place, _)| place).next()
+        processes
+            .filter(|(_, process)| process.handle.header().member_id == id)
+            .map(|(place, _)| place)
+            .next()
     }
 
     /// Starts a member, unless it runs.
     pub(crate) fn start(&self, place: Place) {
         let mut slots = self.slots.lock();
-        let Some(slot) = slots.get_mut(&place).filter(|slot| slot.running.is_none()) else { return };
+        let Some(slot) = slots.get_mut(&place).filter(|slot| slot.running.is_none()) else {
+            return;
+        };
         slot.lives += 1;
         slot.earlier = Some((slot.site.disk.copy(), slot.site.store.copy()));
         let number = slot.lives;
@@ -174,13 +214,19 @@ impl Cluster {
         let life = SimProcess::with_clock(chance, slot.site.clock);
         let (death, is_dead) = watch::channel(false);
         let (stop, stopped) = oneshot::channel();
-        slot.running = Some(Running { life: life.clone(), death, process: None, stop: Some(stop) });
+        slot.running = Some(Running {
+            life: life.clone(),
+            death,
+            process: None,
+            stop: Some(stop),
+        });
         let site = slot.site.clone();
         drop(slots);
         trace!(self.trace, "{place} starts, number {number}");
         let cluster = self.clone();
         let living = life.clone();
-        let lived = life.spawn(async move { cluster.live(site, number, living, is_dead, stopped).await });
+        let lived =
+            life.spawn(async move { cluster.live(site, number, living, is_dead, stopped).await });
         let cluster = self.clone();
         tokio::spawn(async move {
             if let Ok(ended) = lived.await {
@@ -206,7 +252,12 @@ impl Cluster {
                 return format!("start failed: {failure}");
             }
         };
-        let process = Process { handle: node.handle(), life: life.clone(), disk: site.disk.clone(), is_dead };
+        let process = Process {
+            handle: node.handle(),
+            life: life.clone(),
+            disk: site.disk.clone(),
+            is_dead,
+        };
         {
             let mut slots = self.slots.lock();
             let slot = slots.get_mut(&place).filter(|slot| slot.lives == number);
@@ -215,7 +266,11 @@ impl Cluster {
             };
             running.process = Some(process);
         }
-        trace!(self.trace, "{place} runs at revision {}", node.handle().revision());
+        trace!(
+            self.trace,
+            "{place} runs at revision {}",
+            node.handle().revision()
+        );
         tokio::select! {
             biased;
             failure = node.failed() => {
@@ -229,12 +284,18 @@ impl Cluster {
         }
     }
 
-    /// Gives a member empty disks if its error says that its data are useless, as the program does. It is a violation
-    /// if the member had no reason to give its data up.
+    /// Gives a member empty disks if its error says that its data are useless, as the program does.
+    /// It is a violation if the member had no reason to give its data up.
     fn set_data_aside(&self, place: Place, end: &Failure) {
         let mut slots = self.slots.lock();
         let has_others = |slot: &&mut Slot| slot.site.members.len() > 1;
-        let Some(slot) = slots.get_mut(&place).filter(has_others).filter(|_| end.is_departure()) else { return };
+        let Some(slot) = slots
+            .get_mut(&place)
+            .filter(has_others)
+            .filter(|_| end.is_departure())
+        else {
+            return;
+        };
         let is_due = match end {
             Failure::Dismissed { .. } | Failure::Consensus(Error::Removed) => slot.may_be_removed,
             Failure::Consensus(Error::LostLog(_)) => slot.site.disk.is_copy,
@@ -242,7 +303,11 @@ impl Cluster {
             _ => false,
         };
         if !is_due {
-            violation!(self.trace, "member identity", "{place} gives up its data: {end}");
+            violation!(
+                self.trace,
+                "member identity",
+                "{place} gives up its data: {end}"
+            );
         }
         slot.empty(self.seed);
         slot.site.has_left = true;
@@ -252,7 +317,9 @@ impl Cluster {
     fn ended(&self, place: Place, number: u64, why: &str) {
         let planned = {
             let mut slots = self.slots.lock();
-            let Some(slot) = slots.get_mut(&place).filter(|slot| slot.lives == number) else { return };
+            let Some(slot) = slots.get_mut(&place).filter(|slot| slot.lives == number) else {
+                return;
+            };
             slot.planned_cut.take()
         };
         trace!(self.trace, "{place} ended: {why}");
@@ -262,8 +329,12 @@ impl Cluster {
     /// Kills a member at once.
     pub(crate) fn kill(&self, place: Place, death: Death) {
         let mut slots = self.slots.lock();
-        let Some(slot) = slots.get_mut(&place) else { return };
-        let Some(running) = slot.running.take() else { return };
+        let Some(slot) = slots.get_mut(&place) else {
+            return;
+        };
+        let Some(running) = slot.running.take() else {
+            return;
+        };
         slot.planned_cut = None;
         slot.site.disk.set_pace(HEALTHY);
         match death {
@@ -278,9 +349,17 @@ impl Cluster {
     }
 
     /// Makes a member's disk fail after a number of calls. The fault ends the process.
-    pub(crate) fn fail_disk(&self, place: Place, after: u64, fault: Fault, survival: SurvivingWrites) {
+    pub(crate) fn fail_disk(
+        &self,
+        place: Place,
+        after: u64,
+        fault: Fault,
+        survival: SurvivingWrites,
+    ) {
         let mut slots = self.slots.lock();
-        let Some(slot) = slots.get_mut(&place) else { return };
+        let Some(slot) = slots.get_mut(&place) else {
+            return;
+        };
         if fault == Fault::PowerCut {
             slot.planned_cut = Some(survival);
         }
@@ -300,7 +379,10 @@ impl Cluster {
     /// Requests an orderly stop of a member.
     pub(crate) fn stop(&self, place: Place) {
         let mut slots = self.slots.lock();
-        let stop = slots.get_mut(&place).and_then(|slot| slot.running.as_mut()).and_then(|running| running.stop.take());
+        let stop = slots
+            .get_mut(&place)
+            .and_then(|slot| slot.running.as_mut())
+            .and_then(|running| running.stop.take());
         if let Some(stop) = stop {
             trace!(self.trace, "{place} is asked to stop");
             // The member may have ended already.
@@ -308,7 +390,8 @@ impl Cluster {
         }
     }
 
-    /// Sends a request to a member, as a client does. Returns when the member answers or dies, or after `patience`.
+    /// Sends a request to a member, as a client does. Returns when the member answers or dies, or
+    /// after `patience`.
     ///
     /// # Errors
     ///
@@ -362,7 +445,9 @@ impl Cluster {
     /// Pauses a member for some time. Then it continues where it was.
     pub(crate) fn pause(&self, place: Place, time: Duration) {
         let slots = self.slots.lock();
-        let Some(running) = slots.get(&place).and_then(|slot| slot.running.as_ref()) else { return };
+        let Some(running) = slots.get(&place).and_then(|slot| slot.running.as_ref()) else {
+            return;
+        };
         trace!(self.trace, "{place} is paused for {time:?}");
         let life = running.life.clone();
         life.pause();
@@ -374,18 +459,28 @@ impl Cluster {
 
     /// Ends all pauses.
     pub(crate) fn resume(&self) {
-        for running in self.slots.lock().values().filter_map(|slot| slot.running.as_ref()) {
+        for running in self
+            .slots
+            .lock()
+            .values()
+            .filter_map(|slot| slot.running.as_ref())
+        {
             running.life.resume();
         }
     }
 
-    /// Deletes all but the first `records` of the store of a stopped member. A member without a complete log keeps its
-    /// store, because it could not get another one.
+    /// Deletes all but the first `records` of the store of a stopped member. A member without a
+    /// complete log keeps its store, because it could not get another one.
     pub(crate) fn lose_store(&self, place: Place, records: usize) {
         let mut slots = self.slots.lock();
-        let Some(slot) = slots.get_mut(&place).filter(|slot| slot.running.is_none()) else { return };
+        let Some(slot) = slots.get_mut(&place).filter(|slot| slot.running.is_none()) else {
+            return;
+        };
         if slot.site.disk.written().is_some_and(|log| log.reaches(0)) {
-            trace!(self.trace, "{place} has lost its store except {records} records");
+            trace!(
+                self.trace,
+                "{place} has lost its store except {records} records"
+            );
             slot.site.store = slot.site.store.cut_to(records);
         }
     }
@@ -398,8 +493,8 @@ impl Cluster {
         }
     }
 
-    /// Makes the next write to a member's store fail after a number of partitions. The fault ends the member, and its
-    /// machine then loses power.
+    /// Makes the next write to a member's store fail after a number of partitions. The fault ends
+    /// the member, and its machine then loses power.
     pub(crate) fn fail_store(&self, place: Place, partitions: usize, survival: SurvivingWrites) {
         if let Some(slot) = self.slots.lock().get_mut(&place) {
             trace!(

@@ -1,7 +1,9 @@
-//! A connection between two members: `transport::Peer` over the simulated network. It calls the `Peer` that the other member serves.
+//! A connection between two members: `transport::Peer` over the simulated network. It calls the
+//! `Peer` that the other member serves.
 //!
-//! A call has one frame in each direction. The network decides separately about each frame, so calls can overtake each other. A stream keeps its
-//! order and breaks as a whole. The called member continues a call even after the caller has stopped waiting.
+//! A call has one frame in each direction. The network decides separately about each frame, so
+//! calls can overtake each other. A stream keeps its order and breaks as a whole. The called member
+//! continues a call even after the caller has stopped waiting.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -9,11 +11,15 @@ use std::time::Duration;
 
 use consensus::SimProcess;
 use futures::{FutureExt, StreamExt, stream};
-use proto::quoratepb::{AppendRequest, AppendResponse, FetchRequest, ProbeResponse, SnapshotChunk, SnapshotResponse};
+use proto::quoratepb::{
+    AppendRequest, AppendResponse, FetchRequest, ProbeResponse, SnapshotChunk, SnapshotResponse,
+};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use transport::{Absent, Answer, CallError, Dialer, Peer, PeerCall, PeerReply, Requests, Responses};
+use transport::{
+    Absent, Answer, CallError, Dialer, Peer, PeerCall, PeerReply, Requests, Responses,
+};
 
 use crate::message::Message;
 use crate::network::{Fate, Frame, Network, Place, Server};
@@ -43,7 +49,12 @@ pub(crate) struct SimDialer {
 impl Dialer for SimDialer {
     fn dial(&self, urls: &[String]) -> Arc<dyn Peer> {
         let to = place_of(urls.first().expect("a member has an address"));
-        Arc::new(Connection { network: self.network.clone(), from: self.from, to, life: self.life.clone() })
+        Arc::new(Connection {
+            network: self.network.clone(),
+            from: self.from,
+            to,
+            life: self.life.clone(),
+        })
     }
 }
 
@@ -56,7 +67,8 @@ struct Connection {
     life: SimProcess,
 }
 
-/// Functions of one kind of call: they describe its messages to observers, and run it at the called member.
+/// Functions of one kind of call: they describe its messages to observers, and run it at the called
+/// member.
 struct Exchange<Q, R> {
     name: &'static str,
     /// Whether the protocol must tolerate a second delivery.
@@ -78,7 +90,9 @@ fn asked(call: &PeerCall) -> Message<'_> {
 fn answered<'a>(call: &'a PeerCall, reply: &'a PeerReply) -> Message<'a> {
     match (call, reply) {
         (_, PeerReply::Heartbeat(response)) => Message::HeartbeatAnswer(response),
-        (PeerCall::Vote(request), PeerReply::Vote(response)) => Message::VoteAnswer(request, response),
+        (PeerCall::Vote(request), PeerReply::Vote(response)) => {
+            Message::VoteAnswer(request, response)
+        }
         (_, PeerReply::PreVote(response)) => Message::PreVoteAnswer(response),
         (other, _) => Message::OtherAnswer(other.name()),
     }
@@ -113,31 +127,46 @@ impl Connection {
         .boxed()
     }
 
-    async fn deliver<Q, R>(&self, request: Q, patience: Duration, exchange: Exchange<Q, R>) -> Result<R, CallError>
+    async fn deliver<Q, R>(
+        &self,
+        request: Q,
+        patience: Duration,
+        exchange: Exchange<Q, R>,
+    ) -> Result<R, CallError>
     where
         Q: Clone + Send + Sync + 'static,
         R: Send + Sync + 'static,
     {
-        let Fate::Arrives { after, again_after } = self.network.fate(self.from, self.to, Frame::Call) else {
+        let Fate::Arrives { after, again_after } =
+            self.network.fate(self.from, self.to, Frame::Call)
+        else {
             return pending().await;
         };
         if let Some(after) = again_after.filter(|_| exchange.may_double) {
-            let (connection, request) = (self.clone(), request.clone());
+            let connection = self.clone();
+            let request = request.clone();
             self.life.spawn(async move {
                 sleep(after).await;
                 if let Some(server) = connection.network.server(connection.to) {
-                    server
-                        .life
-                        .spawn(async move { (exchange.serve)(&*server.peer, request, patience).await.map(drop) });
+                    server.life.spawn(async move {
+                        (exchange.serve)(&*server.peer, request, patience)
+                            .await
+                            .map(drop)
+                    });
                 }
             });
         }
         sleep(after).await;
         let server = self.network.server(self.to).ok_or_else(refused)?;
-        let (connection, peer) = (self.clone(), server.peer);
+        let connection = self.clone();
+        let peer = server.peer;
         let answer = server.life.spawn(async move {
             let answer = (exchange.serve)(&*peer, request.clone(), patience).await?;
-            connection.network.sent(connection.to, connection.from, &(exchange.answered)(&request, &answer));
+            connection.network.sent(
+                connection.to,
+                connection.from,
+                &(exchange.answered)(&request, &answer),
+            );
             Ok(answer)
         });
         let answer = answer.await.map_err(|_died| broken())?;
@@ -148,7 +177,8 @@ impl Connection {
         answer
     }
 
-    /// Sends a stream of requests to the called member. The task returns whether the connection broke.
+    /// Sends a stream of requests to the called member. The task returns whether the connection
+    /// broke.
     fn carry<Q: Send + 'static>(
         &self,
         requests: Requests<Q>,
@@ -162,8 +192,12 @@ impl Connection {
             let mut last = Instant::now();
             while let Some(request) = requests.next().await {
                 sent(&connection.network, &request);
-                let (from, to) = (connection.from, connection.to);
-                let arrival = connection.network.arrival(from, to, Frame::Call, last, patience).await;
+                let from = connection.from;
+                let to = connection.to;
+                let arrival = connection
+                    .network
+                    .arrival(from, to, Frame::Call, last, patience)
+                    .await;
                 let Ok(arrival) = arrival else { return true };
                 last = arrival;
                 if sender.send((arrival, request)).await.is_err() {
@@ -190,7 +224,10 @@ impl Connection {
                 self.network.sent(self.to, self.from, &shown(response));
             }
             let is_end = !matches!(response, Some(Ok(_)));
-            let arrival = self.network.arrival(self.to, self.from, Frame::Answer, last, patience).await;
+            let arrival = self
+                .network
+                .arrival(self.to, self.from, Frame::Answer, last, patience)
+                .await;
             let Ok(arrival) = arrival else { return };
             last = arrival;
             if back.send((arrival, response)).await.is_err() || is_end {
@@ -200,7 +237,10 @@ impl Connection {
     }
 
     async fn open(&self, patience: Duration) -> Result<Server, CallError> {
-        let there = self.network.arrival(self.from, self.to, Frame::Call, Instant::now(), patience).await;
+        let there = self
+            .network
+            .arrival(self.from, self.to, Frame::Call, Instant::now(), patience)
+            .await;
         sleep_until(there.map_err(|()| CallError::Timeout)?).await;
         self.network.server(self.to).ok_or_else(refused)
     }
@@ -216,11 +256,16 @@ fn arriving<T: Send + 'static>(frames: mpsc::Receiver<(Instant, T)>) -> Requests
     .boxed()
 }
 
-/// Returns the stream for the caller. It ends as the other side ended it, or with an error if the connection broke.
-fn until_broken<R: Send + 'static>(frames: mpsc::Receiver<(Instant, Option<Result<R, CallError>>)>) -> Responses<R> {
+/// Returns the stream for the caller. It ends as the other side ended it, or with an error if the
+/// connection broke.
+fn until_broken<R: Send + 'static>(
+    frames: mpsc::Receiver<(Instant, Option<Result<R, CallError>>)>,
+) -> Responses<R> {
     stream::unfold(Some(frames), |frames| async move {
         let mut frames = frames?;
-        let Some((arrival, frame)) = frames.recv().await else { return Some((Err(broken()), None)) };
+        let Some((arrival, frame)) = frames.recv().await else {
+            return Some((Err(broken()), None));
+        };
         sleep_until(arrival).await;
         let frame = frame?;
         let rest = frame.is_ok().then_some(frames);
@@ -230,11 +275,16 @@ fn until_broken<R: Send + 'static>(frames: mpsc::Receiver<(Instant, Option<Resul
 }
 
 impl Peer for Connection {
-    fn append(&self, requests: Requests<AppendRequest>, idle: Duration) -> Answer<Responses<AppendResponse>> {
+    fn append(
+        &self,
+        requests: Requests<AppendRequest>,
+        idle: Duration,
+    ) -> Answer<Responses<AppendResponse>> {
         let connection = self.clone();
         async move {
             let server = connection.open(idle).await?;
-            let (from, to) = (connection.from, connection.to);
+            let from = connection.from;
+            let to = connection.to;
             let sent = move |network: &Network, request: &AppendRequest| {
                 network.sent(from, to, &Message::Append(request));
             };
@@ -243,7 +293,11 @@ impl Peer for Connection {
             server.life.clone().spawn(async move {
                 match server.peer.append(requests, idle).await {
                     Ok(responses) => {
-                        connection.respond(responses, idle, back, |response| Message::Appended(response)).await;
+                        connection
+                            .respond(responses, idle, back, |response| {
+                                Message::Appended(response)
+                            })
+                            .await;
                     }
                     Err(error) => drop(back.send((Instant::now(), Some(Err(error)))).await),
                 }
@@ -257,11 +311,19 @@ impl Peer for Connection {
         let may_double = match call {
             // No check of the simulation needs these calls.
             PeerCall::HashKeys(_) | PeerCall::Report(_) => return Absent.call(call, timeout),
-            PeerCall::TransferLeader(_) | PeerCall::Propose(_) | PeerCall::ChangeMembers(_) => false,
+            PeerCall::TransferLeader(_) | PeerCall::Propose(_) | PeerCall::ChangeMembers(_) => {
+                false
+            }
             _ => true,
         };
         let serve = |peer: &dyn Peer, call, timeout| peer.call(call, timeout);
-        let exchange = Exchange { name: call.name(), may_double, asked, answered, serve };
+        let exchange = Exchange {
+            name: call.name(),
+            may_double,
+            asked,
+            answered,
+            serve,
+        };
         self.ask(call, timeout, exchange)
     }
 
@@ -276,24 +338,39 @@ impl Peer for Connection {
         self.ask((), timeout, exchange)
     }
 
-    fn snapshot(&self, chunks: Requests<SnapshotChunk>, idle: Duration) -> Answer<SnapshotResponse> {
+    fn snapshot(
+        &self,
+        chunks: Requests<SnapshotChunk>,
+        idle: Duration,
+    ) -> Answer<SnapshotResponse> {
         let connection = self.clone();
         async move {
             let server = connection.open(idle).await?;
-            let (from, to) = (connection.from, connection.to);
-            let sent = move |network: &Network, _: &SnapshotChunk| network.sent(from, to, &Message::Other("chunk"));
+            let from = connection.from;
+            let to = connection.to;
+            let sent = move |network: &Network, _: &SnapshotChunk| {
+                network.sent(from, to, &Message::Other("chunk"))
+            };
             let (chunks, carrying) = connection.carry(chunks, idle, sent);
-            let (peer, network) = (server.peer, connection.network.clone());
+            let peer = server.peer;
+            let network = connection.network.clone();
             let answer = server.life.spawn(async move {
                 let answer = peer.snapshot(chunks, idle).await?;
                 network.sent(to, from, &Message::OtherAnswer("snapshot"));
                 Ok(answer)
             });
             let answer = answer.await.map_err(|_died| broken())?;
-            let back = connection.network.arrival(to, from, Frame::Answer, Instant::now(), idle).await;
+            let back = connection
+                .network
+                .arrival(to, from, Frame::Answer, Instant::now(), idle)
+                .await;
             sleep_until(back.map_err(|()| broken())?).await;
             // The connection that broke cannot return the result of an incomplete stream.
-            if answer.is_err() && carrying.await.unwrap_or(true) { Err(broken()) } else { answer }
+            if answer.is_err() && carrying.await.unwrap_or(true) {
+                Err(broken())
+            } else {
+                answer
+            }
         }
         .boxed()
     }
@@ -302,11 +379,17 @@ impl Peer for Connection {
         let connection = self.clone();
         async move {
             let server = connection.open(idle).await?;
-            connection.network.sent(connection.from, connection.to, &Message::Other("fetch"));
+            connection
+                .network
+                .sent(connection.from, connection.to, &Message::Other("fetch"));
             let (back, frames) = mpsc::channel(WINDOW);
             server.life.clone().spawn(async move {
                 match server.peer.fetch(request, idle).await {
-                    Ok(chunks) => connection.respond(chunks, idle, back, |_| Message::OtherAnswer("fetch")).await,
+                    Ok(chunks) => {
+                        connection
+                            .respond(chunks, idle, back, |_| Message::OtherAnswer("fetch"))
+                            .await
+                    }
                     Err(error) => drop(back.send((Instant::now(), Some(Err(error)))).await),
                 }
             });

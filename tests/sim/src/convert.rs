@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use model::{
-    Compare, CompareResult, DeleteRequest, KeyRange, LeaseId, OpResponse, Operand, PutRequest, RangeRequest,
-    TxnRequest, TxnResponse,
+    Compare, CompareResult, DeleteRequest, KeyRange, LeaseId, OpResponse, Operand, PutRequest,
+    RangeRequest, TxnRequest, TxnResponse,
 };
 
 use crate::checker::history::{Answer, Consistency, Done, Event, KeyValue, Op, Request, Test};
@@ -22,7 +22,10 @@ pub(crate) fn prefixed(prefix: &str) -> KeyRange {
     match end.last_mut() {
         Some(last) => {
             *last += 1;
-            KeyRange::Span { start: bytes(prefix), end: end.into() }
+            KeyRange::Span {
+                start: bytes(prefix),
+                end: end.into(),
+            }
         }
         None => KeyRange::From(Bytes::from_static(&[0])),
     }
@@ -37,13 +40,20 @@ fn compare(test: &Test) -> Compare {
         Test::Value(key, value) => (key, Operand::Value(bytes(value))),
         Test::Created(key, revision) => (key, Operand::Create(*revision)),
     };
-    Compare { range: single(key), result: CompareResult::Equal, operand }
+    Compare {
+        range: single(key),
+        result: CompareResult::Equal,
+        operand,
+    }
 }
 
 fn operation(op: &Op, consistency: Consistency) -> model::Op {
     let range = |range| {
         let serializable = consistency == Consistency::Serializable;
-        model::Op::Range(RangeRequest { serializable, ..RangeRequest::new(range) })
+        model::Op::Range(RangeRequest {
+            serializable,
+            ..RangeRequest::new(range)
+        })
     };
     match op {
         Op::Put { key, value, lease } => model::Op::Put(PutRequest {
@@ -53,14 +63,21 @@ fn operation(op: &Op, consistency: Consistency) -> model::Op {
             prev_kv: true,
             ..PutRequest::default()
         }),
-        Op::Delete(key) => model::Op::Delete(DeleteRequest { range: single(key), prev_kv: true }),
+        Op::Delete(key) => model::Op::Delete(DeleteRequest {
+            range: single(key),
+            prev_kv: true,
+        }),
         Op::Get(key) => range(single(key)),
         Op::List(prefix) => range(prefixed(prefix)),
     }
 }
 
 pub(crate) fn transaction(request: &Request) -> TxnRequest {
-    let all = |ops: &[Op]| ops.iter().map(|op| operation(op, request.consistency)).collect();
+    let all = |ops: &[Op]| {
+        ops.iter()
+            .map(|op| operation(op, request.consistency))
+            .collect()
+    };
     TxnRequest {
         compares: request.tests.iter().map(compare).collect(),
         success: all(&request.then),
@@ -80,7 +97,11 @@ pub(crate) fn key_value(kv: &model::KeyValue) -> KeyValue {
 }
 
 pub(crate) fn answer(request: &Request, response: &TxnResponse) -> Answer {
-    let branch = if response.succeeded { &request.then } else { &request.otherwise };
+    let branch = if response.succeeded {
+        &request.then
+    } else {
+        &request.otherwise
+    };
     let done = |(op, response): (&Op, &OpResponse)| match (op, response) {
         (_, OpResponse::Put(put)) => Done::Put(put.previous.as_ref().map(key_value)),
         (_, OpResponse::Delete(delete)) => Done::Deleted(delete.previous.first().map(key_value)),
@@ -89,7 +110,11 @@ pub(crate) fn answer(request: &Request, response: &TxnResponse) -> Answer {
         (_, OpResponse::Txn(_)) => unreachable!("requests have no nested transactions"),
     };
     let results = branch.iter().zip(&response.responses).map(done).collect();
-    Answer { revision: response.revision.get(), passed: response.succeeded, results }
+    Answer {
+        revision: response.revision.get(),
+        passed: response.succeeded,
+        results,
+    }
 }
 
 pub(crate) fn event(event: &model::Event) -> Event {

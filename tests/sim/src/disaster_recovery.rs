@@ -1,9 +1,9 @@
-//! The end of some runs: a majority is lost, or an operator assumes so. One member continues alone, or all members
-//! start from a backup.
+//! The end of some runs: a majority is lost, or an operator assumes so. One member continues alone,
+//! or all members start from a backup.
 //!
-//! The history of the new cluster differs from the one that the clients have recorded. So the new cluster has its own
-//! watches and invariants. It is compared with the data of the former cluster: all keys must exist, and tokens must
-//! still rise.
+//! The history of the new cluster differs from the one that the clients have recorded. So the new
+//! cluster has its own watches and invariants. It is compared with the data of the former cluster:
+//! all keys must exist, and tokens must still rise.
 
 use std::time::Duration;
 
@@ -33,8 +33,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Kind of disaster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Disaster {
-    /// A majority loses its disks. Of the others, the member with the longest log continues alone, and all others join
-    /// it.
+    /// A majority loses its disks. Of the others, the member with the longest log continues alone,
+    /// and all others join it.
     LostMajority,
     /// One member continues alone, although the majority is only paused.
     FalseAlarm,
@@ -43,7 +43,11 @@ enum Disaster {
 }
 
 /// The disasters from which a run selects one. Removing a line disables that disaster.
-const DISASTERS: &[Disaster] = &[Disaster::LostMajority, Disaster::FalseAlarm, Disaster::Restoration];
+const DISASTERS: &[Disaster] = &[
+    Disaster::LostMajority,
+    Disaster::FalseAlarm,
+    Disaster::Restoration,
+];
 
 /// Ends a part of the runs with a disaster, and checks the recovery.
 pub(crate) async fn look(seed: u64, cluster: &Cluster) {
@@ -55,7 +59,8 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster) {
     let disaster = rng.pick(DISASTERS);
     trace!(cluster.trace, "disaster: {disaster:?}");
     let overcome = async {
-        let (mut tokens, place) = (Tokens::default(), rng.pick(&cluster.places()));
+        let mut tokens = Tokens::default();
+        let place = rng.pick(&cluster.places());
         tokens.take(cluster, place).await;
         let before = written(cluster).await;
         let _watch = match disaster {
@@ -69,13 +74,21 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster) {
         all_serve(cluster, &Recording::default()).await;
         let after = written(cluster).await;
         if before != after {
-            violation!(cluster.trace, "disaster", "{disaster:?} makes {after:?} of {before:?}");
+            violation!(
+                cluster.trace,
+                "disaster",
+                "{disaster:?} makes {after:?} of {before:?}"
+            );
         }
         tokens.take(cluster, place).await;
         stable_voters::look(cluster).await;
     };
     if timeout(PATIENCE, overcome).await.is_err() {
-        violation!(cluster.trace, "liveness", "the cluster has not recovered from {disaster:?} after {PATIENCE:?}");
+        violation!(
+            cluster.trace,
+            "liveness",
+            "the cluster has not recovered from {disaster:?} after {PATIENCE:?}"
+        );
     }
     cluster.network.forget_observers();
 }
@@ -85,8 +98,9 @@ async fn written(cluster: &Cluster) -> Vec<KeyValue> {
     loop {
         for place in cluster.places() {
             let all = RangeRequest::new(prefixed("k"));
-            let asked =
-                cluster.ask(place, PATIENCE, |handle| async move { handle.range(&Identity::default(), all).await });
+            let asked = cluster.ask(place, PATIENCE, |handle| async move {
+                handle.range(&Identity::default(), all).await
+            });
             if let Ok(response) = asked.await {
                 return response.kvs;
             }
@@ -96,26 +110,42 @@ async fn written(cluster: &Cluster) -> Vec<KeyValue> {
 }
 
 fn kill_all(cluster: &Cluster) {
-    cluster.places().into_iter().for_each(|place| cluster.kill(place, Death::Killed));
+    cluster
+        .places()
+        .into_iter()
+        .for_each(|place| cluster.kill(place, Death::Killed));
 }
 
 async fn lose_majority(rng: &mut Rng, cluster: &Cluster) -> Invariants {
     kill_all(cluster);
     let mut places = cluster.places();
     rng.shuffle(&mut places);
-    places.sort_by_key(|place| cluster.disk(*place).and_then(|disk| disk.written()).and_then(|log| log.last()));
+    places.sort_by_key(|place| {
+        cluster
+            .disk(*place)
+            .and_then(|disk| disk.written())
+            .and_then(|log| log.last())
+    });
     let survivor = places.pop().expect("several members");
     // Number of lost disks: at least a majority of all members.
     let lost = (places.len().div_ceil(2) + 1).max(rng.index(places.len() + 1));
-    places[..lost].iter().for_each(|place| cluster.lose_disks(*place));
+    places[..lost]
+        .iter()
+        .for_each(|place| cluster.lose_disks(*place));
     cluster.go_on_alone(survivor);
-    // A member without data asks only the members in its settings. If the survivor was added later, the operator must
-    // list it there first, as `docs/operations.md` says.
-    places.iter().for_each(|place| cluster.list(*place, survivor));
+    // A member without data asks only the members in its settings. If the survivor was added later,
+    // the operator must list it there first, as `docs/operations.md` says.
+    places
+        .iter()
+        .for_each(|place| cluster.list(*place, survivor));
     let watch = Invariants::watch(cluster);
     cluster.start(survivor);
-    // The others look for the new cluster when they start. Some of them may still have their old data.
-    while cluster.process(survivor).is_none_or(|process| process.handle.status().leader.is_none()) {
+    // The others look for the new cluster when they start. Some of them may still have their old
+    // data.
+    while cluster
+        .process(survivor)
+        .is_none_or(|process| process.handle.status().leader.is_none())
+    {
         sleep(PAUSE).await;
     }
     watch
@@ -127,15 +157,25 @@ fn restore(rng: &mut Rng, cluster: &Cluster) -> Invariants {
     Invariants::watch(cluster)
 }
 
-/// Makes one member continue alone while the others are paused. When they run again, the lone member has to stop.
+/// Makes one member continue alone while the others are paused. When they run again, the lone
+/// member has to stop.
 async fn go_on_beside(rng: &mut Rng, cluster: &Cluster) {
     let alone = rng.pick(&cluster.places());
-    let others: Vec<Place> = cluster.places().into_iter().filter(|place| *place != alone).collect();
+    let others: Vec<Place> = cluster
+        .places()
+        .into_iter()
+        .filter(|place| *place != alone)
+        .collect();
     cluster.kill(alone, Death::Killed);
-    others.iter().for_each(|place| cluster.pause(*place, PATIENCE));
+    others
+        .iter()
+        .for_each(|place| cluster.pause(*place, PATIENCE));
     cluster.go_on_alone(alone);
     cluster.start(alone);
-    while cluster.process(alone).is_none_or(|process| process.handle.status().leader.is_none()) {
+    while cluster
+        .process(alone)
+        .is_none_or(|process| process.handle.status().leader.is_none())
+    {
         sleep(PAUSE).await;
     }
     sleep(Duration::from_millis(rng.between(0, 3000))).await;
@@ -143,6 +183,7 @@ async fn go_on_beside(rng: &mut Rng, cluster: &Cluster) {
     while !cluster.is_down(alone) {
         sleep(PAUSE).await;
     }
-    // Its later writes are lost. The last line of its log reports this, and an operator deletes its data.
+    // Its later writes are lost. The last line of its log reports this, and an operator deletes its
+    // data.
     cluster.lose_disks(alone);
 }

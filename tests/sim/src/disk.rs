@@ -1,4 +1,5 @@
-//! The disks of one member. Their content survives crashes: the log is on `wal::SimFs`, and the state is in memory with the same guarantees.
+//! The disks of one member. Their content survives crashes: the log is on `wal::SimFs`, and the
+//! state is in memory with the same guarantees.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -43,7 +44,8 @@ pub(crate) struct Disk {
     readings: Arc<Mutex<VecDeque<Reading>>>,
 }
 
-/// The decoded content, and the files from which it was read. It is reused as long as the files are the same.
+/// The decoded content, and the files from which it was read. It is reused as long as the files are
+/// the same.
 struct Reading {
     files: Vec<(PathBuf, Arc<Vec<u8>>)>,
     image: Option<Arc<LogImage>>,
@@ -94,7 +96,10 @@ fn dir() -> PathBuf {
 }
 
 fn options() -> wal::Options {
-    wal::Options { segment_bytes: SEGMENT_BYTES, ..wal::Options::default() }
+    wal::Options {
+        segment_bytes: SEGMENT_BYTES,
+        ..wal::Options::default()
+    }
 }
 
 impl Disk {
@@ -110,8 +115,15 @@ impl Disk {
 
     /// Returns a copy of the current content. Later writes do not change it.
     pub(crate) fn copy(&self) -> Self {
-        let (rng, readings) = (Arc::clone(&self.rng), Arc::default());
-        Self { fs: self.fs.fork(), is_copy: true, pace: Arc::new(Mutex::new(HEALTHY)), rng, readings }
+        let rng = Arc::clone(&self.rng);
+        let readings = Arc::default();
+        Self {
+            fs: self.fs.fork(),
+            is_copy: true,
+            pace: Arc::new(Mutex::new(HEALTHY)),
+            rng,
+            readings,
+        }
     }
 
     /// Whether both are the same disk.
@@ -119,24 +131,38 @@ impl Disk {
         Arc::ptr_eq(&self.pace, &other.pace)
     }
 
-    /// Returns the member's identity from its log. A member that waits for a cluster has an id only.
+    /// Returns the member's identity from its log. A member that waits for a cluster has an id
+    /// only.
     pub(crate) fn member(&self) -> Option<(Option<ClusterId>, MemberId)> {
         if let Some(log) = self.written() {
             return Some((Some(log.owner.cluster), log.owner.member));
         }
         let id = String::from_utf8(self.fs.bytes(&dir().with_file_name("id"))?).ok()?;
-        u64::from_str_radix(id.trim_end(), 16).ok().map(|id| (None, MemberId::new(id)))
+        u64::from_str_radix(id.trim_end(), 16)
+            .ok()
+            .map(|id| (None, MemberId::new(id)))
     }
 
     /// Returns the other voters according to the log. Empty without a log.
     pub(crate) fn other_voters(&self) -> OtherVoters {
-        let place = LogPlace { fs: Arc::new(self.fs.fork()), ..self.log_place() };
-        place.open().and_then(|log| log.other_voters()).unwrap_or_default()
+        let place = LogPlace {
+            fs: Arc::new(self.fs.fork()),
+            ..self.log_place()
+        };
+        place
+            .open()
+            .and_then(|log| log.other_voters())
+            .unwrap_or_default()
     }
 
     /// Returns the location of the log, and the way to run its writes.
     pub(crate) fn log_place(&self) -> LogPlace {
-        LogPlace { fs: Arc::new(self.fs.clone()), dir: dir(), options: options(), execution: self.execution() }
+        LogPlace {
+            fs: Arc::new(self.fs.clone()),
+            dir: dir(),
+            options: options(),
+            execution: self.execution(),
+        }
     }
 
     fn execution(&self) -> Execution {
@@ -187,7 +213,10 @@ impl Disk {
         }
         let image = image(fs).map(Arc::new);
         readings.truncate(READINGS_MAX - 1);
-        readings.push_front(Reading { files, image: image.clone() });
+        readings.push_front(Reading {
+            files,
+            image: image.clone(),
+        });
         image
     }
 }
@@ -202,5 +231,10 @@ fn image(fs: SimFs) -> Option<LogImage> {
     let reader = log.reader();
     let entries = reader.read(reader.range(), usize::MAX).ok()?;
     let owner = Owner::decode(recovered.metadata).ok()?;
-    Some(LogImage { owner, state: recovered.state, purged: recovered.purged, entries })
+    Some(LogImage {
+        owner,
+        state: recovered.state,
+        purged: recovered.purged,
+        entries,
+    })
 }

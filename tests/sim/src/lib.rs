@@ -1,8 +1,11 @@
-//! A simulated cluster: members with all code below gRPC, on one thread, in virtual time. Network and disks fail by a seed.
+//! A simulated cluster: members with all code below gRPC, on one thread, in virtual time. Network
+//! and disks fail by a seed.
 //!
-//! A run depends on its seed only; the first test checks this. `run` has the course of a run: clients and a nemesis act for a while, then all
-//! failures end and every member must serve again. `invariants` are checked during the whole run. `checker` checks the histories of the clients at
-//! the end. The report of a failed seed ends with the command that repeats the run with its whole trace.
+//! A run depends on its seed only; the first test checks this. `run` has the course of a run:
+//! clients and a nemesis act for a while, then all failures end and every member must serve again.
+//! `invariants` are checked during the whole run. `checker` checks the histories of the clients at
+//! the end. The report of a failed seed ends with the command that repeats the run with its whole
+//! trace.
 
 #![cfg(test)]
 
@@ -34,17 +37,21 @@ mod watchdog;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Whether a run depends on its seed only. Without tokio's flag for unstable interfaces, its runtime uses random numbers of its own. `make sim` sets
-/// the flag.
+/// Whether a run depends on its seed only. Without tokio's flag for unstable interfaces, its
+/// runtime uses random numbers of its own. `make sim` sets the flag.
 const IS_REPEATABLE: bool = cfg!(tokio_unstable);
 
-/// Default number of seeds. It is small if failures cannot be repeated, because these are hard to use.
+/// Default number of seeds. It is small if failures cannot be repeated, because these are hard to
+/// use.
 const SEEDS: u64 = if IS_REPEATABLE { 500 } else { 20 };
 
 /// Returns a number from the environment.
 fn number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok().filter(|text| !text.is_empty())?;
-    Some(text.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")))
+    Some(
+        text.parse()
+            .unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")),
+    )
 }
 
 #[test]
@@ -54,7 +61,8 @@ fn the_same_seed_gives_the_same_trace() {
         return;
     }
     for seed in 0..10 {
-        let (one, two) = (run::run(seed, false), run::run(seed, false));
+        let one = run::run(seed, false);
+        let two = run::run(seed, false);
         assert_eq!(one.digest, two.digest, "seed {seed}");
     }
 }
@@ -64,16 +72,25 @@ fn other_seeds_give_other_traces() {
     assert_ne!(run::run(0, false).digest, run::run(1, false).digest);
 }
 
-/// `QUORATE_SIM_SEEDS` is the number of seeds, and `QUORATE_SIM_FROM` the first one. `QUORATE_SIM_SEED` runs a single seed and prints all its events.
+/// `QUORATE_SIM_SEEDS` is the number of seeds, and `QUORATE_SIM_FROM` the first one.
+/// `QUORATE_SIM_SEED` runs a single seed and prints all its events.
 #[test]
 fn no_seed_breaks_a_promise() {
     if let Some(seed) = number("QUORATE_SIM_SEED") {
         let report = run::run(seed, true);
-        assert!(report.violations.is_empty(), "{}", report.violations.join("\n"));
+        assert!(
+            report.violations.is_empty(),
+            "{}",
+            report.violations.join("\n")
+        );
         return;
     }
     let from = number("QUORATE_SIM_FROM").unwrap_or(0);
     let campaign = seeds::run(from..from + number("QUORATE_SIM_SEEDS").unwrap_or(SEEDS));
     println!("{campaign}");
-    assert!(campaign.failures.is_empty(), "{} seeds failed", campaign.failures.len());
+    assert!(
+        campaign.failures.is_empty(),
+        "{} seeds failed",
+        campaign.failures.len()
+    );
 }

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use consensus::{SimProcess, by_clock};
 use model::Limits;
-use node::{AutoCompaction, ClusterState, Config, Environment, Failure, InitialCluster, Node, PeerListen};
+use node::{
+    AutoCompaction, ClusterState, Config, Environment, Failure, InitialCluster, Node, PeerListen,
+};
 
 use crate::connection::{SimDialer, url};
 use crate::disk::Disk;
@@ -22,8 +24,8 @@ const CLOCK_START_MS: u64 = 1_800_000_000_000;
 /// Speeds of the members' clocks, in thousandths of the real speed. The last one is the fastest.
 pub(crate) const CLOCKS: [u32; 5] = [900, 950, 1000, 1050, 1100];
 
-/// Returns the shortest time in microseconds for which a lease of `ttl` seconds is valid, whichever member's clock
-/// counts it.
+/// Returns the shortest time in microseconds for which a lease of `ttl` seconds is valid, whichever
+/// member's clock counts it.
 pub(crate) fn shortest_life(ttl: i64) -> u64 {
     let [.., fastest] = CLOCKS;
     u64::try_from(ttl).expect("a TTL") * 1_000_000_000 / u64::from(fastest)
@@ -33,8 +35,8 @@ pub(crate) fn shortest_life(ttl: i64) -> u64 {
 #[derive(Clone)]
 pub(crate) struct Site {
     pub(crate) place: Place,
-    /// The members whose name and peer URL it uses. They are its own, unless an operator has confused it with another
-    /// member.
+    /// The members whose name and peer URL it uses. They are its own, unless an operator has
+    /// confused it with another member.
     pub(crate) name: Place,
     pub(crate) address: Place,
     pub(crate) disk: Disk,
@@ -76,12 +78,23 @@ impl Site {
         }
     }
 
-    /// Returns the settings. The caller must be a task of the member's process, whose clock decides the length of its
-    /// timers.
+    /// Returns the settings. The caller must be a task of the member's process, whose clock decides
+    /// the length of its timers.
     fn config(&self) -> Config {
-        let members = self.members.iter().map(|place| (name(*place), vec![url(*place)]));
-        let state = if self.has_left { ClusterState::Existing } else { self.cluster };
-        let initial_cluster = InitialCluster { members: members.collect(), token: TOKEN.to_owned(), state };
+        let members = self
+            .members
+            .iter()
+            .map(|place| (name(*place), vec![url(*place)]));
+        let state = if self.has_left {
+            ClusterState::Existing
+        } else {
+            self.cluster
+        };
+        let initial_cluster = InitialCluster {
+            members: members.collect(),
+            token: TOKEN.to_owned(),
+            state,
+        };
         Config {
             name: name(self.name),
             data_dir: "/member".into(),
@@ -112,20 +125,39 @@ impl Site {
     }
 }
 
-/// Starts a member. If it has no data, this returns only after it has joined a cluster, but other members can call it
-/// before.
+/// Starts a member. If it has no data, this returns only after it has joined a cluster, but other
+/// members can call it before.
 ///
 /// # Errors
 ///
 /// [`Failure`].
-pub(crate) async fn start(site: &Site, network: Network, life: SimProcess) -> Result<Node, Failure> {
-    let (trace, late, place) = (network.trace.clone(), site.late, site.place);
-    let (served, living) = (network.clone(), life.clone());
+pub(crate) async fn start(
+    site: &Site,
+    network: Network,
+    life: SimProcess,
+) -> Result<Node, Failure> {
+    let trace = network.trace.clone();
+    let late = site.late;
+    let place = site.place;
+    let served = network.clone();
+    let living = life.clone();
     let environment = Environment {
         log: site.disk.log_place(),
         place: Arc::new(site.store.clone()),
-        dialer: Arc::new(SimDialer { network, from: place, life }),
-        serve: Arc::new(move |peer| served.serve(place, Some(Server { peer, life: living.clone() }))),
+        dialer: Arc::new(SimDialer {
+            network,
+            from: place,
+            life,
+        }),
+        serve: Arc::new(move |peer| {
+            served.serve(
+                place,
+                Some(Server {
+                    peer,
+                    life: living.clone(),
+                }),
+            )
+        }),
         wall_clock: Arc::new(move || CLOCK_START_MS + trace.now() / 1000 - late),
         disks: Vec::new(),
     };

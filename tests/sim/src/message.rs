@@ -48,7 +48,13 @@ struct Ballot<'a>(Option<&'a Vote>);
 impl fmt::Display for Ballot<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Some(vote) => write!(f, "t{} by {:x}{}", vote.term, vote.node_id, if vote.committed { "!" } else { "" }),
+            Some(vote) => write!(
+                f,
+                "t{} by {:x}{}",
+                vote.term,
+                vote.node_id,
+                if vote.committed { "!" } else { "" }
+            ),
             None => write!(f, "no vote"),
         }
     }
@@ -57,23 +63,48 @@ impl fmt::Display for Ballot<'_> {
 impl fmt::Display for Message<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let append = |f: &mut fmt::Formatter<'_>, name: &str, request: &AppendRequest| {
-            let (vote, prev) = (Ballot(request.vote.as_ref()), Id(request.prev_log_id.as_ref()));
-            let last = Id(request.entries.last().and_then(|entry| entry.log_id.as_ref()));
-            let (count, commit) = (request.entries.len(), Id(request.leader_commit.as_ref()));
-            write!(f, "{name} {vote} after {prev}: {count} to {last}, commit {commit}")
+            let vote = Ballot(request.vote.as_ref());
+            let prev = Id(request.prev_log_id.as_ref());
+            let last = Id(request
+                .entries
+                .last()
+                .and_then(|entry| entry.log_id.as_ref()));
+            let count = request.entries.len();
+            let commit = Id(request.leader_commit.as_ref());
+            write!(
+                f,
+                "{name} {vote} after {prev}: {count} to {last}, commit {commit}"
+            )
         };
-        let appended = |f: &mut fmt::Formatter<'_>, name: &str, response: &AppendResponse| match &response.outcome {
-            Some(Outcome::Appended(done)) => write!(f, "{name} {}", Id(done.last_log_id.as_ref())),
-            Some(Outcome::Conflict(id)) => write!(f, "{name} conflict at {}", Id(Some(id))),
-            Some(Outcome::HigherVote(vote)) => write!(f, "{name} higher vote {}", Ballot(Some(vote))),
-            None => write!(f, "{name} nothing"),
-        };
+        let appended =
+            |f: &mut fmt::Formatter<'_>, name: &str, response: &AppendResponse| match &response
+                .outcome
+            {
+                Some(Outcome::Appended(done)) => {
+                    write!(f, "{name} {}", Id(done.last_log_id.as_ref()))
+                }
+                Some(Outcome::Conflict(id)) => write!(f, "{name} conflict at {}", Id(Some(id))),
+                Some(Outcome::HigherVote(vote)) => {
+                    write!(f, "{name} higher vote {}", Ballot(Some(vote)))
+                }
+                None => write!(f, "{name} nothing"),
+            };
         let vote = |f: &mut fmt::Formatter<'_>, name: &str, request: &VoteRequest| {
-            write!(f, "{name} {} with {}", Ballot(request.vote.as_ref()), Id(request.last_log_id.as_ref()))
+            write!(
+                f,
+                "{name} {} with {}",
+                Ballot(request.vote.as_ref()),
+                Id(request.last_log_id.as_ref())
+            )
         };
         let voted = |f: &mut fmt::Formatter<'_>, name: &str, response: &VoteResponse| {
-            let (seen, granted) = (Ballot(response.vote.as_ref()), response.granted);
-            write!(f, "{name} granted {granted}, has seen {seen}, has {}", Id(response.last_log_id.as_ref()))
+            let seen = Ballot(response.vote.as_ref());
+            let granted = response.granted;
+            write!(
+                f,
+                "{name} granted {granted}, has seen {seen}, has {}",
+                Id(response.last_log_id.as_ref())
+            )
         };
         match self {
             Self::Append(request) => append(f, "append", request),

@@ -1,4 +1,5 @@
-//! The failures of a run. The nemesis selects them by the seed, one after the other, and repairs everything at the end.
+//! The failures of a run. The nemesis selects them by the seed, one after the other, and repairs
+//! everything at the end.
 
 mod disks;
 mod members;
@@ -26,10 +27,16 @@ pub(crate) struct Nemesis {
 
 impl Nemesis {
     pub(crate) fn new(seed: u64, cluster: Cluster, scenario: Scenario) -> Self {
-        Self { cluster, rng: Rng::for_part(seed, "nemesis"), scenario, next_loss: Instant::now() }
+        Self {
+            cluster,
+            rng: Rng::for_part(seed, "nemesis"),
+            scenario,
+            next_loss: Instant::now(),
+        }
     }
 
-    /// Causes failures until `until`. Then it repairs everything; members that are down start again later.
+    /// Causes failures until `until`. Then it repairs everything; members that are down start again
+    /// later.
     pub(crate) async fn run(mut self, until: Instant) {
         if self.scenario == Scenario::LostDisks && self.rng.once_in(3) {
             self.disturb_founders().await;
@@ -56,8 +63,9 @@ impl Nemesis {
         self.repair();
     }
 
-    /// Disconnects members for longer than any lease is valid, and for longer than a member waits before it reports an unknown outcome. So late and
-    /// wrong answers of the disconnected members occur in this time.
+    /// Disconnects members for longer than any lease is valid, and for longer than a member waits
+    /// before it reports an unknown outcome. So late and wrong answers of the disconnected members
+    /// occur in this time.
     async fn outlast_patience(&mut self) {
         sleep(Duration::from_millis(self.rng.between(1000, 3000))).await;
         match self.rng.between(0, 2) {
@@ -71,7 +79,11 @@ impl Nemesis {
 
     fn act(&mut self) {
         // A single member has no connections to other members.
-        let first = if self.cluster.places().len() > 1 { 0 } else { 6 };
+        let first = if self.cluster.places().len() > 1 {
+            0
+        } else {
+            6
+        };
         match self.rng.between(first, 12) {
             0 => self.isolate(),
             1 => self.cut_one_way(),
@@ -111,21 +123,37 @@ impl Nemesis {
 
     /// Returns the leader that a member reports, or any member.
     fn leader(&mut self) -> Place {
-        let known = self.cluster.processes().into_iter().find_map(|(_, process)| process.handle.status().leader);
-        known.and_then(|id| self.cluster.place_of(id)).unwrap_or_else(|| self.one())
+        let known = self
+            .cluster
+            .processes()
+            .into_iter()
+            .find_map(|(_, process)| process.handle.status().leader);
+        known
+            .and_then(|id| self.cluster.place_of(id))
+            .unwrap_or_else(|| self.one())
     }
 
     /// Returns the leader half of the time, else any member.
     fn victim(&mut self) -> Place {
-        if self.rng.once_in(2) { self.leader() } else { self.one() }
+        if self.rng.once_in(2) {
+            self.leader()
+        } else {
+            self.one()
+        }
     }
 
     fn cut(&self, from: Place, to: Place) {
-        self.cluster.network.set(from, to, |link| link.is_cut = true);
+        self.cluster
+            .network
+            .set(from, to, |link| link.is_cut = true);
     }
 
     fn others(&self, place: Place) -> Vec<Place> {
-        self.cluster.places().into_iter().filter(|other| *other != place).collect()
+        self.cluster
+            .places()
+            .into_iter()
+            .filter(|other| *other != place)
+            .collect()
     }
 
     fn isolate(&mut self) {
@@ -144,23 +172,41 @@ impl Nemesis {
         let victim = self.victim();
         let is_outward = self.rng.once_in(2);
         let all = self.others(victim);
-        let some = if self.rng.once_in(2) { all.clone() } else { vec![self.rng.pick(&all)] };
-        trace!(self.cluster.trace, "nemesis cuts {victim} and {some:?} one way, outward {is_outward}");
+        let some = if self.rng.once_in(2) {
+            all.clone()
+        } else {
+            vec![self.rng.pick(&all)]
+        };
+        trace!(
+            self.cluster.trace,
+            "nemesis cuts {victim} and {some:?} one way, outward {is_outward}"
+        );
         for other in some {
-            let (from, to) = if is_outward { (victim, other) } else { (other, victim) };
+            let (from, to) = if is_outward {
+                (victim, other)
+            } else {
+                (other, victim)
+            };
             self.cut(from, to);
         }
     }
 
-    /// Closes a member's port like a firewall: some members cannot call it, but it can still call them.
+    /// Closes a member's port like a firewall: some members cannot call it, but it can still call
+    /// them.
     fn close_port(&mut self) {
         let victim = self.victim();
         let mut callers = self.others(victim);
         self.rng.shuffle(&mut callers);
         let count = self.rng.index(callers.len()) + 1;
-        trace!(self.cluster.trace, "nemesis closes the port of {victim} for {:?}", &callers[..count]);
+        trace!(
+            self.cluster.trace,
+            "nemesis closes the port of {victim} for {:?}",
+            &callers[..count]
+        );
         for caller in &callers[..count] {
-            self.cluster.network.set(*caller, victim, |link| link.is_closed = true);
+            self.cluster
+                .network
+                .set(*caller, victim, |link| link.is_closed = true);
         }
     }
 
@@ -182,7 +228,10 @@ impl Nemesis {
         let mut others = self.others(bridge);
         self.rng.shuffle(&mut others);
         let (one, other) = others.split_at(others.len() / 2);
-        trace!(self.cluster.trace, "nemesis leaves only {bridge} connected to both {one:?} and {other:?}");
+        trace!(
+            self.cluster.trace,
+            "nemesis leaves only {bridge} connected to both {one:?} and {other:?}"
+        );
         for (a, b) in one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))) {
             self.cut(a, b);
             self.cut(b, a);
@@ -218,7 +267,11 @@ impl Nemesis {
     }
 
     fn death(&mut self) -> Death {
-        if self.rng.once_in(3) { Death::Killed } else { Death::PowerCut(self.survival()) }
+        if self.rng.once_in(3) {
+            Death::Killed
+        } else {
+            Death::PowerCut(self.survival())
+        }
     }
 
     fn kill_one(&mut self) {
@@ -241,14 +294,23 @@ impl Nemesis {
         let victim = self.victim();
         let after = self.rng.between(0, 12);
         let survival = SurvivingWrites::Random(self.rng.next());
-        trace!(self.cluster.trace, "nemesis cuts the power of {victim} after {after} calls");
-        self.cluster.fail_disk(victim, after, Fault::PowerCut, survival);
+        trace!(
+            self.cluster.trace,
+            "nemesis cuts the power of {victim} after {after} calls"
+        );
+        self.cluster
+            .fail_disk(victim, after, Fault::PowerCut, survival);
     }
 
     fn slow_a_disk(&mut self) {
         let victim = self.victim();
-        let pace = self.rng.pick(&[Pace::Steady(5, 40), Pace::Steady(100, 400), Pace::Frozen]);
-        trace!(self.cluster.trace, "nemesis slows the disk of {victim}: {pace:?}");
+        let pace = self
+            .rng
+            .pick(&[Pace::Steady(5, 40), Pace::Steady(100, 400), Pace::Frozen]);
+        trace!(
+            self.cluster.trace,
+            "nemesis slows the disk of {victim}: {pace:?}"
+        );
         if let Some(disk) = self.cluster.disk(victim) {
             disk.set_pace(pace);
         }
@@ -256,21 +318,43 @@ impl Nemesis {
 
     fn fail_a_disk(&mut self) {
         let victim = self.victim();
-        let fault = self.rng.pick(&[Fault::Eio, Fault::Enospc, Fault::ShortWrite]);
+        let fault = self
+            .rng
+            .pick(&[Fault::Eio, Fault::Enospc, Fault::ShortWrite]);
         let after = self.rng.between(0, 12);
-        trace!(self.cluster.trace, "nemesis fails the disk of {victim} with {fault:?} after {after} calls");
-        self.cluster.fail_disk(victim, after, fault, SurvivingWrites::Everything);
+        trace!(
+            self.cluster.trace,
+            "nemesis fails the disk of {victim} with {fault:?} after {after} calls"
+        );
+        self.cluster
+            .fail_disk(victim, after, fault, SurvivingWrites::Everything);
     }
 
     fn move_leader(&mut self) {
-        let (leader, target) = (self.leader(), self.one());
-        let Some(process) = self.cluster.process(leader) else { return };
-        let target = self.cluster.process(target).map(|process| process.handle.header().member_id);
+        let leader = self.leader();
+        let target = self.one();
+        let Some(process) = self.cluster.process(leader) else {
+            return;
+        };
+        let target = self
+            .cluster
+            .process(target)
+            .map(|process| process.handle.header().member_id);
         let Some(target) = target else { return };
-        trace!(self.cluster.trace, "nemesis asks {leader} to transfer the leadership to {target}");
+        trace!(
+            self.cluster.trace,
+            "nemesis asks {leader} to transfer the leadership to {target}"
+        );
         let life = process.life.clone();
         // The leader may refuse.
-        life.spawn(async move { process.handle.cluster().move_leader(target).await.map_err(drop) });
+        life.spawn(async move {
+            process
+                .handle
+                .cluster()
+                .move_leader(target)
+                .await
+                .map_err(drop)
+        });
     }
 
     fn stop_one(&mut self) {

@@ -1,7 +1,8 @@
-//! The simulated network between members. It decides whether and when a frame arrives, and shows each message to the observers.
+//! The simulated network between members. It decides whether and when a frame arrives, and shows
+//! each message to the observers.
 //!
-//! Each direction between two members is a separate link, so partitions can be partial or in one direction only. The network has its own random
-//! numbers.
+//! Each direction between two members is a separate link, so partitions can be partial or in one
+//! direction only. The network has its own random numbers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +26,8 @@ pub(crate) type Place = u64;
 pub(crate) struct Link {
     /// No frames arrive.
     pub(crate) is_cut: bool,
-    /// No calls arrive, as if a firewall closed the receiver's port. Answers to the receiver's own calls arrive.
+    /// No calls arrive, as if a firewall closed the receiver's port. Answers to the receiver's own
+    /// calls arrive.
     pub(crate) is_closed: bool,
     /// Percentage of lost calls, and of the frames of a stream that break it.
     pub(crate) lost: u64,
@@ -37,7 +39,13 @@ pub(crate) struct Link {
 
 impl Default for Link {
     fn default() -> Self {
-        Self { is_cut: false, is_closed: false, lost: 0, doubled: 0, delay: (1, 2) }
+        Self {
+            is_cut: false,
+            is_closed: false,
+            lost: 0,
+            doubled: 0,
+            delay: (1, 2),
+        }
     }
 }
 
@@ -59,7 +67,10 @@ pub(crate) enum Frame {
 /// Fate of a call's frame.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fate {
-    Arrives { after: Duration, again_after: Option<Duration> },
+    Arrives {
+        after: Duration,
+        again_after: Option<Duration>,
+    },
     Lost,
 }
 
@@ -89,7 +100,11 @@ struct Shared {
 impl Network {
     pub(crate) fn new(rng: Rng, trace: Trace) -> Self {
         Self {
-            shared: Arc::new(Mutex::new(Shared { rng, links: BTreeMap::new(), servers: BTreeMap::new() })),
+            shared: Arc::new(Mutex::new(Shared {
+                rng,
+                links: BTreeMap::new(),
+                servers: BTreeMap::new(),
+            })),
             changed: watch::Sender::new(0),
             observers: Arc::default(),
             trace,
@@ -142,7 +157,12 @@ impl Network {
     }
 
     fn link(&self, from: Place, to: Place) -> Link {
-        self.shared.lock().links.get(&(from, to)).copied().unwrap_or_default()
+        self.shared
+            .lock()
+            .links
+            .get(&(from, to))
+            .copied()
+            .unwrap_or_default()
     }
 
     /// Decides whether and when a frame of a call arrives.
@@ -154,12 +174,16 @@ impl Network {
             return Fate::Lost;
         }
         let mut after = || Duration::from_millis(rng.between(link.delay.0, link.delay.1));
-        let (first, second) = (after(), after());
-        Fate::Arrives { after: first, again_after: rng.percent(link.doubled).then_some(second) }
+        let first = after();
+        let second = after();
+        Fate::Arrives {
+            after: first,
+            again_after: rng.percent(link.doubled).then_some(second),
+        }
     }
 
-    /// Returns the time of arrival of the next frame of a stream. `last` is that of the previous frame. Waits while the link is cut, as a connection
-    /// does that repeats lost packets.
+    /// Returns the time of arrival of the next frame of a stream. `last` is that of the previous
+    /// frame. Waits while the link is cut, as a connection does that repeats lost packets.
     ///
     /// # Errors
     ///
@@ -175,7 +199,10 @@ impl Network {
         let mut changed = self.changed.subscribe();
         let deadline = Instant::now() + patience;
         while self.link(from, to).stops(frame) {
-            tokio::time::timeout_at(deadline, changed.changed()).await.map_err(drop)?.map_err(drop)?;
+            tokio::time::timeout_at(deadline, changed.changed())
+                .await
+                .map_err(drop)?
+                .map_err(drop)?;
         }
         let link = self.link(from, to);
         let mut shared = self.shared.lock();

@@ -1,4 +1,5 @@
-//! Records panics of tasks. The runtime would hide them, but in a simulation each one is a violation.
+//! Records panics of tasks. The runtime would hide them, but in a simulation each one is a
+//! violation.
 
 use std::cell::RefCell;
 use std::sync::Once;

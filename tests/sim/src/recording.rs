@@ -32,14 +32,14 @@ impl Recording {
         self.history.lock().watches.push(watch);
     }
 
-    /// Records that a watcher has received all events up to this revision, except those that other watchers had
-    /// received before.
+    /// Records that a watcher has received all events up to this revision, except those that other
+    /// watchers had received before.
     pub(crate) fn watched_to(&self, revision: Revision) {
         self.watched.fetch_max(revision, Ordering::Relaxed);
     }
 
-    /// Returns the highest revision that a watcher has received. Later ones must not be compacted, because the checker
-    /// needs their events.
+    /// Returns the highest revision that a watcher has received. Later ones must not be compacted,
+    /// because the checker needs their events.
     pub(crate) fn watched(&self) -> Revision {
         self.watched.load(Ordering::Relaxed)
     }

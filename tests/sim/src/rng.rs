@@ -1,5 +1,5 @@
-//! The only source of random numbers. Each part of a run has its own generator, so its numbers do not depend on those
-//! of other parts.
+//! The only source of random numbers. Each part of a run has its own generator, so its numbers do
+//! not depend on those of other parts.
 
 /// SplitMix64.
 #[derive(Debug)]
@@ -17,13 +17,17 @@ fn mix(mut z: u64) -> u64 {
 
 impl Rng {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { state: mix(seed ^ GAMMA) }
+        Self {
+            state: mix(seed ^ GAMMA),
+        }
     }
 
-    /// Returns the generator of one part of a run. The same seed always gives the same generator. If a part is renamed,
-    /// all runs change.
+    /// Returns the generator of one part of a run. The same seed always gives the same generator.
+    /// If a part is renamed, all runs change.
     pub(crate) fn for_part(seed: u64, part: &str) -> Self {
-        Self::new(part.bytes().fold(seed, |seed, byte| mix(seed.wrapping_add(GAMMA) ^ u64::from(byte))))
+        Self::new(part.bytes().fold(seed, |seed, byte| {
+            mix(seed.wrapping_add(GAMMA) ^ u64::from(byte))
+        }))
     }
 
     pub(crate) fn next(&mut self) -> u64 {

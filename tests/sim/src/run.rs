@@ -1,5 +1,5 @@
-//! One run. First, clients and a nemesis act on a cluster. Then all failures end, and everything must work again. At the end, the histories are
-//! checked.
+//! One run. First, clients and a nemesis act on a cluster. Then all failures end, and everything
+//! must work again. At the end, the histories are checked.
 
 use std::panic::{self, AssertUnwindSafe};
 use std::time::Duration;
@@ -59,10 +59,15 @@ impl Report {
 pub(crate) fn run(seed: u64, is_printed: bool) -> Report {
     panics::watch();
     let mut builder = tokio::runtime::Builder::new_current_thread();
-    // Tokio selects the order in which the receivers of a channel wake by random numbers of its own.
+    // Tokio selects the order in which the receivers of a channel wake by random numbers of its
+    // own.
     #[cfg(tokio_unstable)]
     builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
-    let runtime = builder.enable_time().start_paused(true).build().expect("a runtime");
+    let runtime = builder
+        .enable_time()
+        .start_paused(true)
+        .build()
+        .expect("a runtime");
     let simulated = panic::catch_unwind(AssertUnwindSafe(|| {
         runtime.block_on(async {
             tokio::spawn(watchdog::watch(seed));
@@ -70,7 +75,11 @@ pub(crate) fn run(seed: u64, is_printed: bool) -> Report {
         })
     }));
     let mut report = simulated.unwrap_or_else(|_noted| Report::broken(seed));
-    report.violations.extend(panics::noted().into_iter().map(|panic| format!("panic: {panic}")));
+    report.violations.extend(
+        panics::noted()
+            .into_iter()
+            .map(|panic| format!("panic: {panic}")),
+    );
     report
 }
 
@@ -85,7 +94,11 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
     }
     let watchers = Watchers::spawn(&cluster, &recording);
     let until = Instant::now() + FAILURES;
-    let crowd = Crowd { requesters: 4, leaseholders: 2, contenders: 2 };
+    let crowd = Crowd {
+        requesters: 4,
+        leaseholders: 2,
+        contenders: 2,
+    };
     let mut crowd = clients::spawn(seed, crowd, &cluster, &recording, until);
     let operated = async {
         if let Scenario::Operator(task) = scenario {
@@ -93,8 +106,17 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
         }
     };
     let failures = Nemesis::new(seed, cluster.clone(), scenario).run(until);
-    if timeout(FAILURES + RECOVERY, async { tokio::join!(failures, operated) }).await.is_err() {
-        violation!(trace, "liveness", "the operator is not done {RECOVERY:?} after the last fault");
+    if timeout(FAILURES + RECOVERY, async {
+        tokio::join!(failures, operated)
+    })
+    .await
+    .is_err()
+    {
+        violation!(
+            trace,
+            "liveness",
+            "the operator is not done {RECOVERY:?} after the last fault"
+        );
     }
     while let Some(ended) = crowd.join_next().await {
         ended.expect("clients do not panic");
@@ -110,7 +132,11 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
         drop((watchers, invariants));
         disaster_recovery::look(seed, &cluster).await;
     }
-    let answered = history.records.iter().filter(|record| matches!(record.outcome, Outcome::Answered(_))).count();
+    let answered = history
+        .records
+        .iter()
+        .filter(|record| matches!(record.outcome, Outcome::Answered(_)))
+        .count();
     Report {
         seed,
         digest: trace.digest(),
@@ -132,7 +158,12 @@ fn prepare_cluster(seed: u64, trace: &Trace) -> (Cluster, Scenario) {
             clock: rng.pick(&CLOCKS),
             late: rng.between(0, 7_200_000),
             snapshot_count: rng.pick(&[20, 100, 100_000]),
-            ..Site::new(seed, *place, scenario.initial_members(seed, *place, &founders), ClusterState::New)
+            ..Site::new(
+                seed,
+                *place,
+                scenario.initial_members(seed, *place, &founders),
+                ClusterState::New,
+            )
         });
     }
     trace!(trace, "seed {seed}: {size} members, {scenario:?}");

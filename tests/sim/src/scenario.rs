@@ -1,5 +1,5 @@
-//! The scenario of a run: what happens besides the usual failures of the nemesis. Each run has only one, because two at
-//! once could destroy a majority. No Raft cluster survives that.
+//! The scenario of a run: what happens besides the usual failures of the nemesis. Each run has only
+//! one, because two at once could destroy a majority. No Raft cluster survives that.
 
 use crate::clients::OperatorTask;
 use crate::network::Place;
@@ -18,7 +18,8 @@ pub(crate) enum Scenario {
     Operator(OperatorTask),
 }
 
-/// The scenarios from which a run of several members selects one. Removing a line disables that scenario.
+/// The scenarios from which a run of several members selects one. Removing a line disables that
+/// scenario.
 const SCENARIOS: &[Scenario] = &[
     Scenario::FailuresOnly,
     Scenario::FailuresOnly,
@@ -40,13 +41,21 @@ const SCENARIOS: &[Scenario] = &[
 impl Scenario {
     /// Returns the scenario of the run `seed` with `size` members.
     pub(crate) fn of(seed: u64, size: u64) -> Self {
-        if size == 1 { Self::FailuresOnly } else { Rng::for_part(seed, "trouble").pick(SCENARIOS) }
+        if size == 1 {
+            Self::FailuresOnly
+        } else {
+            Rng::for_part(seed, "trouble").pick(SCENARIOS)
+        }
     }
 
-    /// Whether a member may lose its store in this scenario. It then needs the store of another member for entries that
-    /// its own log no longer has. If members leave for ever, perhaps no store has them.
+    /// Whether a member may lose its store in this scenario. It then needs the store of another
+    /// member for entries that its own log no longer has. If members leave for ever, perhaps no
+    /// store has them.
     pub(crate) fn allows_lost_store(self) -> bool {
-        !matches!(self, Self::LostDisks | Self::Operator(OperatorTask::StartNamesake | OperatorTask::Exchange))
+        !matches!(
+            self,
+            Self::LostDisks | Self::Operator(OperatorTask::StartNamesake | OperatorTask::Exchange)
+        )
     }
 
     /// Returns the list of first members in the settings of the one at `place`.

@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 
 use crate::run::{self, Report};
 
-/// Number of failures after which no more seeds run. For a mistake that was made on purpose, one is enough.
+/// Number of failures after which no more seeds run. For a mistake that was made on purpose, one is
+/// enough.
 const FAILURES_MAX: usize = if cfg!(feature = "seeded-bugs") { 1 } else { 5 };
 
 /// Combined results of many runs.
@@ -85,9 +86,13 @@ impl fmt::Display for Campaign {
                 writeln!(f, "  {violation}")?;
             }
             let seed = report.seed;
-            writeln!(f, "run it again, with its whole trace: make sim SEED={seed}\n")?;
+            writeln!(
+                f,
+                "run it again, with its whole trace: make sim SEED={seed}\n"
+            )?;
         }
-        let (simulated, took) = (self.simulated.as_secs_f64(), self.took.as_secs_f64());
+        let simulated = self.simulated.as_secs_f64();
+        let took = self.took.as_secs_f64();
         write!(
             f,
             "{} seeds, {} failed; {} of {} requests answered; {simulated:.0} s simulated in {took:.0} s on {} threads: {:.0} times real \

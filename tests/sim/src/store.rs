@@ -1,12 +1,15 @@
-//! The store of a simulated member: in memory, with the guarantees of the real store. Its disk can be full, fail during
-//! a write, and be lost.
+//! The store of a simulated member: in memory, with the guarantees of the real store. Its disk can
+//! be full, fail during a write, and be lost.
 
 use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use state::{Edit, Fault, MemoryPlace, MemoryStorage, PARTITION_STARTS, StagedStore, Storage, StorePlace, View};
+use state::{
+    Edit, Fault, MemoryPlace, MemoryStorage, PARTITION_STARTS, StagedStore, Storage, StorePlace,
+    View,
+};
 
 /// The store of one member. Clones share its content.
 #[derive(Clone, Default)]
@@ -25,15 +28,22 @@ struct Faults {
 }
 
 impl Store {
-    /// Returns a copy with only the first `records`. The first record identifies the store. So a store with one record
-    /// is damaged, and one without records is missing.
+    /// Returns a copy with only the first `records`. The first record identifies the store. So a
+    /// store with one record is damaged, and one without records is missing.
     pub(crate) fn cut_to(&self, records: usize) -> Self {
         let view = self.place.open().expect("memory can be opened").view();
         let kept = view.range(Bound::Unbounded, Bound::Unbounded).take(records);
-        let mut kept = kept.map(|record| record.map(|(key, value)| (key, Some(value))).expect("memory can be read"));
+        let mut kept = kept.map(|record| {
+            record
+                .map(|(key, value)| (key, Some(value)))
+                .expect("memory can be read")
+        });
         let storage = MemoryStorage::new();
         storage.ingest(&mut kept).expect("memory can be written");
-        Self { place: MemoryPlace::over(Arc::new(storage)), faults: Arc::default() }
+        Self {
+            place: MemoryPlace::over(Arc::new(storage)),
+            faults: Arc::default(),
+        }
     }
 
     /// Returns a copy of the current content. Later writes do not change it.
@@ -46,7 +56,8 @@ impl Store {
         self.faults.lock().is_full = true;
     }
 
-    /// Makes the next write fail after it has reached a number of partitions, of [`PARTITION_STARTS`].
+    /// Makes the next write fail after it has reached a number of partitions, of
+    /// [`PARTITION_STARTS`].
     pub(crate) fn fail_after(&self, partitions: usize) {
         self.faults.lock().fails_after = Some(partitions);
     }
@@ -57,7 +68,10 @@ impl Store {
     }
 
     fn faulty(&self, storage: Arc<dyn Storage>) -> Arc<dyn Storage> {
-        Arc::new(FaultyStorage { storage, faults: Arc::clone(&self.faults) })
+        Arc::new(FaultyStorage {
+            storage,
+            faults: Arc::clone(&self.faults),
+        })
     }
 }
 
@@ -67,7 +81,10 @@ impl StorePlace for Store {
     }
 
     fn stage(&self) -> Result<Box<dyn StagedStore>, Fault> {
-        Ok(Box::new(Staged { store: self.clone(), staging: self.place.stage()? }))
+        Ok(Box::new(Staged {
+            store: self.clone(),
+            staging: self.place.stage()?,
+        }))
     }
 }
 
@@ -101,10 +118,13 @@ impl Storage for FaultyStorage {
 
     fn ingest(&self, group: &mut dyn Iterator<Item = Edit>) -> Result<(), Fault> {
         let failing = self.faults.lock().fails_after.take();
-        let Some(partitions) = failing else { return self.storage.ingest(group) };
+        let Some(partitions) = failing else {
+            return self.storage.ingest(group);
+        };
         // The group begins with the last partition.
         let reached = PARTITION_STARTS.get(PARTITION_STARTS.len() - partitions);
-        self.storage.ingest(&mut group.filter(|(key, _)| reached.is_some_and(|first| key[0] >= *first)))?;
+        self.storage
+            .ingest(&mut group.filter(|(key, _)| reached.is_some_and(|first| key[0] >= *first)))?;
         Err(Fault::Storage("no space left".into()))
     }
 
@@ -125,7 +145,11 @@ impl Storage for FaultyStorage {
 fn a_write_that_fails_has_reached_the_last_partitions_alone_and_the_next_one_does_not_fail() {
     let store = Store::default();
     let storage = store.open().unwrap();
-    let group = || PARTITION_STARTS.map(|first| (Bytes::from(vec![first, 7]), Some(Bytes::new()))).into_iter();
+    let group = || {
+        PARTITION_STARTS
+            .map(|first| (Bytes::from(vec![first, 7]), Some(Bytes::new())))
+            .into_iter()
+    };
     let is_there = |first: u8| storage.view().get(&[first, 7]).unwrap().is_some();
     store.fail_after(1);
     storage.ingest(&mut group()).unwrap_err();

@@ -1,5 +1,5 @@
-//! The events of a run, one on each line with its virtual time, and a hash of all lines. Two runs are equal if their
-//! hashes are equal.
+//! The events of a run, one on each line with its virtual time, and a hash of all lines. Two runs
+//! are equal if their hashes are equal.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -28,10 +28,20 @@ struct Written {
 }
 
 impl Trace {
-    /// Returns a trace that begins now. With `is_printed`, it also writes each line to standard error.
+    /// Returns a trace that begins now. With `is_printed`, it also writes each line to standard
+    /// error.
     pub(crate) fn new(is_printed: bool) -> Self {
-        let written = Written { hash: 0, lines: 0, last: VecDeque::new(), is_printed, violations: Vec::new() };
-        Self { began: Instant::now(), written: Arc::new(Mutex::new(written)) }
+        let written = Written {
+            hash: 0,
+            lines: 0,
+            last: VecDeque::new(),
+            is_printed,
+            violations: Vec::new(),
+        };
+        Self {
+            began: Instant::now(),
+            written: Arc::new(Mutex::new(written)),
+        }
     }
 
     /// Returns the virtual time since the beginning, in microseconds.
@@ -44,7 +54,9 @@ impl Trace {
         let line = format!("{:>6}.{:03} {what}", micros / 1000, micros % 1000);
         let mut written = self.written.lock();
         written.hash = line.bytes().fold(written.hash, |hash, byte| {
-            (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3).rotate_left(5)
+            (hash ^ u64::from(byte))
+                .wrapping_mul(0x0000_0100_0000_01b3)
+                .rotate_left(5)
         });
         written.lines += 1;
         if written.is_printed {
@@ -59,7 +71,10 @@ impl Trace {
     /// Records a violation by the system under test.
     pub(crate) fn violation(&self, invariant: &str, what: fmt::Arguments<'_>) {
         self.line(format_args!("VIOLATION {invariant}: {what}"));
-        self.written.lock().violations.push(format!("{invariant}: {what}"));
+        self.written
+            .lock()
+            .violations
+            .push(format!("{invariant}: {what}"));
     }
 
     pub(crate) fn violations(&self) -> Vec<String> {

@@ -1,5 +1,5 @@
-//! Detects that virtual time does not advance. Then a task repeats something without waiting, and the run would never end. A busy machine only slows
-//! the time down.
+//! Detects that virtual time does not advance. Then a task repeats something without waiting, and
+//! the run would never end. A busy machine only slows the time down.
 
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
@@ -9,13 +9,15 @@ use tokio::time::sleep;
 /// Time limit for one second of virtual time. It usually takes a small part of this.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Watches the run of `seed` as long as it is polled. If time does not advance, it ends the process, because a thread that never waits cannot be
-/// ended in another way.
+/// Watches the run of `seed` as long as it is polled. If time does not advance, it ends the
+/// process, because a thread that never waits cannot be ended in another way.
 pub(crate) async fn watch(seed: u64) {
     let (second, seconds) = mpsc::channel();
     std::thread::spawn(move || {
         if stands_still(&seconds, PATIENCE) {
-            eprintln!("seed {seed} does not end: a task runs without waiting; see where: make sim SEED={seed}");
+            eprintln!(
+                "seed {seed} does not end: a task runs without waiting; see where: make sim SEED={seed}"
+            );
             std::process::exit(1);
         }
     });

@@ -23,21 +23,35 @@ async fn server(mut script: Script) -> (SocketAddr, Seen) {
     let address = listener.local_addr().unwrap();
     let seen = Seen::default();
     script.reverse();
-    let (script, log) = (Arc::new(Mutex::new(script)), Arc::clone(&seen));
+    let script = Arc::new(Mutex::new(script));
+    let log = Arc::clone(&seen);
     tokio::spawn(async move {
         let (stream, _) = listener.accept().await.unwrap();
         let service = service_fn(move |request: Request<Incoming>| {
-            let (script, log) = (Arc::clone(&script), Arc::clone(&log));
+            let script = Arc::clone(&script);
+            let log = Arc::clone(&log);
             async move {
                 let (head, body) = request.into_parts();
-                let tag = head.headers.get(header::IF_MATCH).map(|tag| tag.to_str().unwrap().to_owned());
+                let tag = head
+                    .headers
+                    .get(header::IF_MATCH)
+                    .map(|tag| tag.to_str().unwrap().to_owned());
                 let body = body.collect().await.unwrap().to_bytes();
-                log.lock().push((head.method, head.uri.path().to_owned(), tag, body));
+                log.lock()
+                    .push((head.method, head.uri.path().to_owned(), tag, body));
                 let (status, body) = script.lock().pop().unwrap();
-                Ok::<_, Infallible>(Response::builder().status(status).body(Full::new(Bytes::from(body))).unwrap())
+                Ok::<_, Infallible>(
+                    Response::builder()
+                        .status(status)
+                        .body(Full::new(Bytes::from(body)))
+                        .unwrap(),
+                )
             }
         });
-        http1::Builder::new().serve_connection(TokioIo::new(stream), service).await.unwrap();
+        http1::Builder::new()
+            .serve_connection(TokioIo::new(stream), service)
+            .await
+            .unwrap();
     });
     (address, seen)
 }
@@ -61,10 +75,20 @@ async fn a_queued_claim_is_asked_for_again_and_released_with_its_token() {
 
     let claim = || "/v1/locks/hot/claims/5e55".to_owned();
     let expected = [
-        (Method::POST, SESSIONS.to_owned(), None, Bytes::from(SESSION)),
+        (
+            Method::POST,
+            SESSIONS.to_owned(),
+            None,
+            Bytes::from(SESSION),
+        ),
         (Method::PUT, claim(), None, Bytes::from(CLAIM)),
         (Method::PUT, claim(), None, Bytes::from(CLAIM)),
-        (Method::DELETE, claim(), Some("\"1842\"".to_owned()), Bytes::new()),
+        (
+            Method::DELETE,
+            claim(),
+            Some("\"1842\"".to_owned()),
+            Bytes::new(),
+        ),
     ];
     assert_eq!(*seen.lock(), expected);
 }
@@ -91,7 +115,10 @@ async fn a_refused_release_is_a_failure() {
 
 #[test]
 fn two_holders_at_once_are_noticed_and_a_hand_off_is_timed() {
-    let hand_off = HandOff { state: Arc::new(Mutex::new(State::Free)), latencies: Latencies::new() };
+    let hand_off = HandOff {
+        state: Arc::new(Mutex::new(State::Free)),
+        latencies: Latencies::new(),
+    };
     hand_off.acquired().unwrap();
     assert!(hand_off.acquired().is_err());
     hand_off.releasing();

@@ -1,5 +1,5 @@
-//! Random histories: the commands on keys, beside a model in plain maps. After every step the keys have to match the
-//! model.
+//! Random histories: the commands on keys, beside a model in plain maps. After every step the keys
+//! have to match the model.
 
 use std::collections::BTreeMap;
 
@@ -54,8 +54,15 @@ fn release_options() -> impl Strategy<Value = ReleaseOptions> {
         1 => (0..3_u64).prop_map(Source::Rollback),
     ];
     let weighted = proptest::bool::weighted;
-    (source, 0..4_u8, weighted(0.8), weighted(0.8), weighted(0.3))
-        .prop_map(|(source, target, newest, fresh, aborts)| ReleaseOptions { source, target, newest, fresh, aborts })
+    (source, 0..4_u8, weighted(0.8), weighted(0.8), weighted(0.3)).prop_map(
+        |(source, target, newest, fresh, aborts)| ReleaseOptions {
+            source,
+            target,
+            newest,
+            fresh,
+            aborts,
+        },
+    )
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -172,7 +179,9 @@ impl Model {
     }
 
     fn active(&mut self) -> Option<&mut Rolling> {
-        self.rolling.as_mut().filter(|rolling| rolling.state.is_active())
+        self.rolling
+            .as_mut()
+            .filter(|rolling| rolling.state.is_active())
     }
 
     fn set_items(&mut self, items: Values) {
@@ -182,16 +191,29 @@ impl Model {
 
     /// The draft without the changes of the newest rollout.
     fn items_without_rollout(&self) -> Values {
-        let rolling = self.rolling.as_ref().and_then(|rolling| Some((rolling.version, rolling.base?)));
+        let rolling = self
+            .rolling
+            .as_ref()
+            .and_then(|rolling| Some((rolling.version, rolling.base?)));
         rolling.map_or_else(
             || self.items.clone(),
-            |(version, base)| without(self.items.clone(), &self.release(version), &self.release(base)),
+            |(version, base)| {
+                without(
+                    self.items.clone(),
+                    &self.release(version),
+                    &self.release(base),
+                )
+            },
         )
     }
 
     /// The consequences of the state that a rollout has just reached.
     fn settle(&mut self) {
-        match self.rolling.as_ref().map(|rolling| (rolling.state, rolling.version)) {
+        match self
+            .rolling
+            .as_ref()
+            .map(|rolling| (rolling.state, rolling.version))
+        {
             Some((RolloutState::Completed, version)) => self.live = Some(version),
             Some((RolloutState::RolledBack | RolloutState::Aborted, _)) => {
                 let items = self.items_without_rollout();
@@ -254,12 +276,20 @@ impl Model {
     }
 
     fn control(&mut self, version: u64, action: RolloutAction) {
-        let Some(rolling) = self.active().filter(|rolling| rolling.version == version) else { return };
+        let Some(rolling) = self.active().filter(|rolling| rolling.version == version) else {
+            return;
+        };
         match action {
-            RolloutAction::Pause => (rolling.state, rolling.is_baking) = (RolloutState::Paused, false),
+            RolloutAction::Pause => {
+                (rolling.state, rolling.is_baking) = (RolloutState::Paused, false)
+            }
             RolloutAction::Abort | RolloutAction::Promote => {
                 let is_aborted = action == RolloutAction::Abort;
-                rolling.state = if is_aborted { RolloutState::Aborted } else { RolloutState::Completed };
+                rolling.state = if is_aborted {
+                    RolloutState::Aborted
+                } else {
+                    RolloutState::Completed
+                };
                 rolling.is_baking = false;
                 self.settle();
             }
@@ -273,7 +303,9 @@ impl Model {
     }
 
     fn end_wait(&mut self) {
-        let Some(rolling) = self.active().filter(|rolling| rolling.waits()) else { return };
+        let Some(rolling) = self.active().filter(|rolling| rolling.waits()) else {
+            return;
+        };
         if !std::mem::take(&mut rolling.is_scheduled) {
             rolling.end_step();
         }
@@ -281,30 +313,69 @@ impl Model {
     }
 
     fn check(&self, store: &MemoryLedger) {
-        assert_eq!(timer(store).is_some(), self.rolling.as_ref().is_some_and(Rolling::waits));
+        assert_eq!(
+            timer(store).is_some(),
+            self.rolling.as_ref().is_some_and(Rolling::waits)
+        );
         let mut expected: BTreeMap<String, String> = BTreeMap::new();
-        expected.extend(self.items.iter().map(|(item, value)| (format!("items/{item}"), value.to_string())));
-        expected.extend(self.has_removed.then(|| ("removed".to_owned(), String::new())));
+        expected.extend(
+            self.items
+                .iter()
+                .map(|(item, value)| (format!("items/{item}"), value.to_string())),
+        );
+        expected.extend(
+            self.has_removed
+                .then(|| ("removed".to_owned(), String::new())),
+        );
         for (version, release) in (1..).zip(&self.releases) {
-            expected.insert(format!("releases/{version:016}"), text(&content_of(release).write()));
+            expected.insert(
+                format!("releases/{version:016}"),
+                text(&content_of(release).write()),
+            );
             expected.insert(format!("about/{version:016}"), "{}".to_owned());
         }
-        expected.extend((self.latest() > 0).then(|| ("latest".to_owned(), self.latest().to_string())));
-        expected.extend(self.live.map(|live| ("labels/live".to_owned(), live.to_string())));
-        expected.extend(self.clients.iter().map(|(client, said)| (format!("clients/{client}"), said.clone())));
+        expected
+            .extend((self.latest() > 0).then(|| ("latest".to_owned(), self.latest().to_string())));
+        expected.extend(
+            self.live
+                .map(|live| ("labels/live".to_owned(), live.to_string())),
+        );
+        expected.extend(
+            self.clients
+                .iter()
+                .map(|(client, said)| (format!("clients/{client}"), said.clone())),
+        );
         if let Some(rolling) = &self.rolling {
             let mark = |applied: bool| if applied { "applied" } else { "failed" };
             let acks = rolling.acks.iter();
-            let acks =
-                acks.map(|(client, ack)| (format!("acks/{:016}/{client}", rolling.version), mark(*ack).to_owned()));
+            let acks = acks.map(|(client, ack)| {
+                (
+                    format!("acks/{:016}/{client}", rolling.version),
+                    mark(*ack).to_owned(),
+                )
+            });
             expected.extend(acks);
             let found = rollout(store);
             assert_eq!(
-                (found.is_baking, found.begins_at_ms.is_some() && found.state.is_active()),
-                (rolling.is_baking, rolling.is_scheduled && rolling.state.is_active())
+                (
+                    found.is_baking,
+                    found.begins_at_ms.is_some() && found.state.is_active()
+                ),
+                (
+                    rolling.is_baking,
+                    rolling.is_scheduled && rolling.state.is_active()
+                )
             );
             assert_eq!(
-                (found.version, found.base, found.state, found.step, found.applied, found.failed, found.forgiven),
+                (
+                    found.version,
+                    found.base,
+                    found.state,
+                    found.step,
+                    found.applied,
+                    found.failed,
+                    found.forgiven
+                ),
                 (
                     rolling.version,
                     rolling.base,
@@ -317,7 +388,9 @@ impl Model {
             );
         }
         let all = KeyRange::prefix(set());
-        let found = store.range(&all).map(|kv| (text(&kv.key[SET.len()..]), text(&kv.value)));
+        let found = store
+            .range(&all)
+            .map(|kv| (text(&kv.key[SET.len()..]), text(&kv.value)));
         // Metadata of items is not part of the model.
         let found = found.filter(|(key, _)| key != "rollout" && !key.starts_with("meta/"));
         assert_eq!(found.collect::<BTreeMap<_, _>>(), expected);
@@ -329,14 +402,25 @@ fn text(bytes: &[u8]) -> String {
 }
 
 fn content_of(values: &Values) -> Content {
-    let items = values.iter().map(|(item, value)| (item.to_string(), value.to_string()));
+    let items = values
+        .iter()
+        .map(|(item, value)| (item.to_string(), value.to_string()));
     let items: Vec<(String, String)> = items.collect();
-    content(&items.iter().map(|(item, value)| (item.as_str(), value.as_str())).collect::<Vec<_>>())
+    content(
+        &items
+            .iter()
+            .map(|(item, value)| (item.as_str(), value.as_str()))
+            .collect::<Vec<_>>(),
+    )
 }
 
 /// Every other rollout rolls back; the rest halt.
 fn on_failure(version: u64) -> OnFailure {
-    if version.is_multiple_of(2) { OnFailure::Rollback } else { OnFailure::Halt }
+    if version.is_multiple_of(2) {
+        OnFailure::Rollback
+    } else {
+        OnFailure::Halt
+    }
 }
 
 /// Keys and model, and the revision at which the draft was last read.
@@ -351,7 +435,11 @@ impl Pair {
         match step {
             Step::Edit(item, new) => {
                 let text = new.map(|value| value.to_string());
-                edit(&mut self.store, vec![write(&format!("items/{item}"), text.as_deref())], vec![]);
+                edit(
+                    &mut self.store,
+                    vec![write(&format!("items/{item}"), text.as_deref())],
+                    vec![],
+                );
                 let mut items = self.model.items.clone();
                 items.remove(&item);
                 items.extend(new.map(|value| (item, value)));
@@ -359,14 +447,20 @@ impl Pair {
             }
             Step::Raw(item, value) => {
                 let key = below(SET, format!("items/{item}").as_bytes());
-                self.store.put_all([(key, value.to_string().into(), LeaseId::NONE)]);
+                self.store
+                    .put_all([(key, value.to_string().into(), LeaseId::NONE)]);
                 self.model.items.insert(item, value);
             }
             Step::Publish(release_options) => self.publish(release_options),
             Step::Label(version) => {
-                let may = self.model.active().is_none() && (1..=self.model.latest()).contains(&version);
+                let may =
+                    self.model.active().is_none() && (1..=self.model.latest()).contains(&version);
                 let outcome = move_label(&mut self.store, Some(version), None);
-                assert_eq!(matches!(outcome, LabelOutcome::Moved { .. }), may, "{outcome:?}");
+                assert_eq!(
+                    matches!(outcome, LabelOutcome::Moved { .. }),
+                    may,
+                    "{outcome:?}"
+                );
                 if may {
                     self.model.live = Some(version);
                 }
@@ -385,7 +479,10 @@ impl Pair {
                     end_wait(&mut self.store, written);
                     self.model.end_wait();
                 } else {
-                    assert_eq!(end_wait(&mut self.store, Revision::new(written.get() - 1)), WaitOutcome::Obsolete);
+                    assert_eq!(
+                        end_wait(&mut self.store, Revision::new(written.get() - 1)),
+                        WaitOutcome::Obsolete
+                    );
                 }
             }
             Step::Restart => self.store = self.store.restarted(),
@@ -393,19 +490,40 @@ impl Pair {
         self.model.check(&self.store);
     }
 
-    fn publish(&mut self, ReleaseOptions { source, target, newest, fresh, aborts }: ReleaseOptions) {
+    fn publish(
+        &mut self,
+        ReleaseOptions {
+            source,
+            target,
+            newest,
+            fresh,
+            aborts,
+        }: ReleaseOptions,
+    ) {
         let latest = self.model.latest();
-        let hindrance = self.model.active().map(|rolling| rolling.version).filter(|_| target > 0);
+        let hindrance = self
+            .model
+            .active()
+            .map(|rolling| rolling.version)
+            .filter(|_| target > 0);
         let present = match hindrance {
             Some(_) if aborts => self.model.items_without_rollout(),
             _ => self.model.items.clone(),
         };
-        let base = self.model.live.map(|live| self.model.release(live)).unwrap_or_default();
-        let (mut writes, mut rollback_to) = (vec![], None);
+        let base = self
+            .model
+            .live
+            .map(|live| self.model.release(live))
+            .unwrap_or_default();
+        let mut writes = vec![];
+        let mut rollback_to = None;
         let (content, draft) = match source {
             Source::Draft => (present.clone(), present),
             Source::Change(item, value) => {
-                let new = Item { value: value.to_string().into(), content_type: None };
+                let new = Item {
+                    value: value.to_string().into(),
+                    content_type: None,
+                };
                 writes.extend(Write::item(&item.to_string(), &new, &ItemMeta::default()));
                 let change = |mut values: Values| {
                     values.insert(item, value);
@@ -414,20 +532,34 @@ impl Pair {
                 (change(base), change(present))
             }
             Source::Rollback(back) => {
-                let Some(version) = latest.checked_sub(back).filter(|version| *version > 0) else { return };
+                let Some(version) = latest.checked_sub(back).filter(|version| *version > 0) else {
+                    return;
+                };
                 rollback_to = Some(version);
                 let release = self.model.release(version);
-                let draft = if self.model.live.is_some() { without(present, &base, &release) } else { present };
+                let draft = if self.model.live.is_some() {
+                    without(present, &base, &release)
+                } else {
+                    present
+                };
                 (release, draft)
             }
         };
-        let since = if fresh { self.store.latest() } else { self.old_draft };
+        let since = if fresh {
+            self.store.latest()
+        } else {
+            self.old_draft
+        };
         let all = KeyRange::prefix(set());
         let is_of_draft = |kv: &&KeyValue| {
             let key = text(&kv.key[SET.len()..]);
             key == "removed" || key.starts_with("items/") || key.starts_with("meta/")
         };
-        let is_still = self.store.range(&all).filter(is_of_draft).all(|kv| kv.mod_revision <= since);
+        let is_still = self
+            .store
+            .range(&all)
+            .filter(is_of_draft)
+            .all(|kv| kv.mod_revision <= since);
         let publish_this = Publish {
             content: content_of(&content).write(),
             base: self.model.live,
@@ -440,7 +572,11 @@ impl Pair {
         };
         let outcome = publish(&mut self.store, publish_this);
         let may = newest && is_still && (hindrance.is_none() || aborts);
-        assert_eq!(matches!(outcome, PublishOutcome::Published { .. }), may, "{outcome:?}");
+        assert_eq!(
+            matches!(outcome, PublishOutcome::Published { .. }),
+            may,
+            "{outcome:?}"
+        );
         if may {
             self.model.publish(target, content, draft);
         }
@@ -453,11 +589,19 @@ fn target_of(target: u8, version: u64) -> Target {
     match target {
         0 => Target::Kept,
         1 => Target::Label("live".into()),
-        2 => Target::Rollout { label: "live".into(), plan, begins_at_ms: None },
+        2 => Target::Rollout {
+            label: "live".into(),
+            plan,
+            begins_at_ms: None,
+        },
         _ => {
             let mut plan = plan;
             plan.steps.iter_mut().for_each(|step| step.bake_ms = 1);
-            Target::Rollout { label: "live".into(), plan, begins_at_ms: Some(1) }
+            Target::Rollout {
+                label: "live".into(),
+                plan,
+                begins_at_ms: Some(1),
+            }
         }
     }
 }

@@ -11,8 +11,15 @@ fn a_rollout_moves_on_with_the_reports() {
     assert_eq!(rollout(&store).applied, 0, "a report on another release");
     ack(&mut store, "a", 2, AckStatus::Applied);
     ack(&mut store, "a", 2, AckStatus::Applied);
-    assert_eq!((rollout(&store).step, rollout(&store).applied), (1, 1), "a repeated report counts once");
-    assert_eq!(move_label(&mut store, Some(1), None), LabelOutcome::RolloutActive { version: 2 });
+    assert_eq!(
+        (rollout(&store).step, rollout(&store).applied),
+        (1, 1),
+        "a repeated report counts once"
+    );
+    assert_eq!(
+        move_label(&mut store, Some(1), None),
+        LabelOutcome::RolloutActive { version: 2 }
+    );
     assert_eq!(
         publish(&mut store, release(Target::Label("live".into()))),
         PublishOutcome::RolloutActive { version: 2 }
@@ -21,7 +28,11 @@ fn a_rollout_moves_on_with_the_reports() {
     assert_eq!(value(&store, "labels/live").as_deref(), Some("1"));
     let before = store.latest();
     ack(&mut store, "c", 2, AckStatus::Applied);
-    assert_eq!(store.latest(), before.next(), "the report and what it decides are one revision");
+    assert_eq!(
+        store.latest(),
+        before.next(),
+        "the report and what it decides are one revision"
+    );
     assert_eq!(rollout(&store).state, RolloutState::Completed);
     assert_eq!(value(&store, "labels/live").as_deref(), Some("2"));
 }
@@ -31,10 +42,21 @@ fn forged_counts_do_not_overflow() {
     for status in [AckStatus::Applied, AckStatus::Failed] {
         let mut store = live();
         publish(&mut store, to_rollout(OnFailure::Halt));
-        let forged = Rollout { applied: u32::MAX, failed: u32::MAX, ..rollout(&store) };
-        store.put_all([(below(SET, b"rollout"), forged.write_out(), LeaseId::default())]);
+        let forged = Rollout {
+            applied: u32::MAX,
+            failed: u32::MAX,
+            ..rollout(&store)
+        };
+        store.put_all([(
+            below(SET, b"rollout"),
+            forged.write_out(),
+            LeaseId::default(),
+        )]);
         ack(&mut store, "a", 2, status);
-        assert_eq!((rollout(&store).applied, rollout(&store).failed), (u32::MAX, u32::MAX));
+        assert_eq!(
+            (rollout(&store).applied, rollout(&store).failed),
+            (u32::MAX, u32::MAX)
+        );
     }
 }
 
@@ -50,7 +72,11 @@ fn an_event_shows_the_state_that_a_rollout_reaches() {
     let Ok(paused) = store.get(&rollout_key);
     let reached = |previous: &Option<KeyValue>, now: &Option<KeyValue>| {
         let kv = now.clone().expect("there is a rollout");
-        RolloutState::reached_by(&Event { kind: EventKind::Put, kv, previous: previous.clone() })
+        RolloutState::reached_by(&Event {
+            kind: EventKind::Put,
+            kv,
+            previous: previous.clone(),
+        })
     };
     assert_eq!(reached(&None, &begun), Some(RolloutState::Running));
     assert_eq!(reached(&begun, &reported), None, "it is still running");
@@ -65,20 +91,36 @@ fn an_event_shows_the_state_that_a_rollout_reaches() {
 fn only_the_beginning_of_a_rollout_is_parsed_for_its_state() {
     let kv = |label: &str, rest: &str| {
         let value = format!(r#"{{"version":2,"label":"{label}","state":"paused","step":{rest}"#);
-        KeyValue { key: below(SET, b"rollout"), value: value.into(), ..KeyValue::default() }
+        KeyValue {
+            key: below(SET, b"rollout"),
+            value: value.into(),
+            ..KeyValue::default()
+        }
     };
-    let reached = |previous, kv| RolloutState::reached_by(&Event { kind: EventKind::Put, kv, previous });
-    let (long, paused) = ("x".repeat(100_000), Some(RolloutState::Paused));
+    let reached = |previous, kv| {
+        RolloutState::reached_by(&Event {
+            kind: EventKind::Put,
+            kv,
+            previous,
+        })
+    };
+    let long = "x".repeat(100_000);
+    let paused = Some(RolloutState::Paused);
     assert_eq!(reached(None, kv("live", &long)), paused);
     assert_eq!(reached(Some(kv("live", &long)), kv("live", "0}")), None);
-    assert_eq!(reached(Some(kv(&long, "0}")), kv("live", "0}")), paused, "the earlier value is foreign");
+    assert_eq!(
+        reached(Some(kv(&long, "0}")), kv("live", "0}")),
+        paused,
+        "the earlier value is foreign"
+    );
 }
 
 #[test]
 fn failures_halt_or_roll_back() {
-    for (on_failure, state) in
-        [(OnFailure::Halt, RolloutState::Halted), (OnFailure::Rollback, RolloutState::RolledBack)]
-    {
+    for (on_failure, state) in [
+        (OnFailure::Halt, RolloutState::Halted),
+        (OnFailure::Rollback, RolloutState::RolledBack),
+    ] {
         let mut store = live();
         publish(&mut store, to_rollout(on_failure));
         ack(&mut store, "a", 2, AckStatus::Failed);
@@ -86,14 +128,20 @@ fn failures_halt_or_roll_back() {
         store.revoke(LEASE);
         store.grant(LEASE, 10);
         ack(&mut store, "a", 2, AckStatus::Failed);
-        assert_eq!(rollout(&store).failed, 1, "a client that fails, restarts and fails again is one failure");
+        assert_eq!(
+            rollout(&store).failed,
+            1,
+            "a client that fails, restarts and fails again is one failure"
+        );
         ack(&mut store, "b", 2, AckStatus::Rejected);
         assert_eq!(rollout(&store).state, state);
         assert_eq!(value(&store, "labels/live").as_deref(), Some("1"));
         let resumed = control(&mut store, 2, RolloutAction::Resume);
         match on_failure {
             OnFailure::Halt => assert!(matches!(resumed, ControlOutcome::Done(_)), "{resumed:?}"),
-            OnFailure::Rollback => assert!(matches!(resumed, ControlOutcome::Ended(_)), "{resumed:?}"),
+            OnFailure::Rollback => {
+                assert!(matches!(resumed, ControlOutcome::Ended(_)), "{resumed:?}")
+            }
         }
     }
 }
@@ -110,24 +158,50 @@ fn a_client_that_recovers_is_no_failure_any_more() {
 #[test]
 fn a_rollout_is_paused_resumed_and_ended() {
     let mut store = live();
-    assert_eq!(control(&mut store, 1, RolloutAction::Abort), ControlOutcome::NoRollout);
+    assert_eq!(
+        control(&mut store, 1, RolloutAction::Abort),
+        ControlOutcome::NoRollout
+    );
     publish(&mut store, to_rollout(OnFailure::Halt));
-    assert!(matches!(control(&mut store, 1, RolloutAction::Abort), ControlOutcome::Another(_)));
+    assert!(matches!(
+        control(&mut store, 1, RolloutAction::Abort),
+        ControlOutcome::Another(_)
+    ));
     control(&mut store, 2, RolloutAction::Pause);
     for client in ["a", "b", "c"] {
         ack(&mut store, client, 2, AckStatus::Applied);
     }
-    assert_eq!((rollout(&store).state, rollout(&store).applied), (RolloutState::Paused, 3));
+    assert_eq!(
+        (rollout(&store).state, rollout(&store).applied),
+        (RolloutState::Paused, 3)
+    );
     let mut resumed = store.clone();
     control(&mut resumed, 2, RolloutAction::Resume);
-    assert_eq!(rollout(&resumed).state, RolloutState::Completed, "what was reported in the meantime counts");
+    assert_eq!(
+        rollout(&resumed).state,
+        RolloutState::Completed,
+        "what was reported in the meantime counts"
+    );
     control(&mut store, 2, RolloutAction::Abort);
     let aborted = store.clone();
-    assert!(matches!(control(&mut store, 2, RolloutAction::Abort), ControlOutcome::Done(_)));
+    assert!(matches!(
+        control(&mut store, 2, RolloutAction::Abort),
+        ControlOutcome::Done(_)
+    ));
     assert_eq!(store, aborted, "a repetition changes nothing");
-    assert!(matches!(control(&mut store, 2, RolloutAction::Resume), ControlOutcome::Ended(_)));
-    assert_eq!(publish(&mut store, to_rollout(OnFailure::Halt)), PublishOutcome::Published { version: 3 });
-    assert_eq!(value(&store, "acks/0000000000000002/a"), None, "reports on the previous rollout are deleted");
+    assert!(matches!(
+        control(&mut store, 2, RolloutAction::Resume),
+        ControlOutcome::Ended(_)
+    ));
+    assert_eq!(
+        publish(&mut store, to_rollout(OnFailure::Halt)),
+        PublishOutcome::Published { version: 3 }
+    );
+    assert_eq!(
+        value(&store, "acks/0000000000000002/a"),
+        None,
+        "reports on the previous rollout are deleted"
+    );
 }
 
 /// A command that deleted the reports of all clients at once would delay other commands.
@@ -136,7 +210,8 @@ fn reports_on_earlier_rollouts_go_in_parts() {
     let mut store = live();
     publish(&mut store, to_rollout(OnFailure::Halt));
     let acks = |store: &MemoryLedger| store.range(&KeyRange::prefix(acks_prefix(SET, 2))).count();
-    let reports = (0..1100).map(|client| below(&acks_prefix(SET, 2), format!("{client:04}").as_bytes()));
+    let reports =
+        (0..1100).map(|client| below(&acks_prefix(SET, 2), format!("{client:04}").as_bytes()));
     store.put_all(reports.map(|key| (key, "applied".into(), LeaseId::NONE)));
     control(&mut store, 2, RolloutAction::Abort);
     publish(&mut store, to_rollout(OnFailure::Halt));
@@ -152,13 +227,30 @@ fn reports_on_earlier_rollouts_go_in_parts() {
 
 #[test]
 fn a_rollout_that_fails_or_is_aborted_leaves_the_draft() {
-    let before = [("changed", "1"), ("edited", "1"), ("gone", "1"), ("same", "1")];
+    let before = [
+        ("changed", "1"),
+        ("edited", "1"),
+        ("gone", "1"),
+        ("same", "1"),
+    ];
     for is_aborted in [true, false] {
         let mut store = live_with(&before);
-        let release = [("changed", "2"), ("edited", "2"), ("new", "2"), ("same", "1")];
+        let release = [
+            ("changed", "2"),
+            ("edited", "2"),
+            ("new", "2"),
+            ("same", "1"),
+        ];
         edit(&mut store, vec![write("items/gone", None)], vec![]);
         roll_out(&mut store, OnFailure::Rollback, &release);
-        edit(&mut store, vec![write("items/edited", Some("3")), write("items/same", Some("3"))], vec![]);
+        edit(
+            &mut store,
+            vec![
+                write("items/edited", Some("3")),
+                write("items/same", Some("3")),
+            ],
+            vec![],
+        );
         let revision = store.latest();
         if is_aborted {
             control(&mut store, 2, RolloutAction::Abort);
@@ -166,29 +258,56 @@ fn a_rollout_that_fails_or_is_aborted_leaves_the_draft() {
             ack(&mut store, "a", 2, AckStatus::Failed);
             ack(&mut store, "b", 2, AckStatus::Failed);
         }
-        let draft = ["changed", "edited", "gone", "new", "same"].map(|key| value(&store, &format!("items/{key}")));
+        let draft = ["changed", "edited", "gone", "new", "same"]
+            .map(|key| value(&store, &format!("items/{key}")));
         let draft = draft.each_ref().map(Option::as_deref);
-        assert_eq!(draft, [Some("1"), Some("3"), Some("1"), None, Some("3")], "aborted: {is_aborted}");
+        assert_eq!(
+            draft,
+            [Some("1"), Some("3"), Some("1"), None, Some("3")],
+            "aborted: {is_aborted}"
+        );
         let TakenBack { reverted, kept } = rollout(&store).taken_back;
-        assert_eq!((reverted.join(" "), kept.join(" ")), ("changed gone new".to_owned(), "edited".to_owned()));
+        assert_eq!(
+            (reverted.join(" "), kept.join(" ")),
+            ("changed gone new".to_owned(), "edited".to_owned())
+        );
         let items = KeyRange::prefix(below(SET, b"items/"));
-        let mut written = store.range(&items).map(|kv| kv.mod_revision).filter(|at| *at > revision);
-        assert!(written.all(|at| at == store.latest()), "with the end of the rollout");
+        let mut written = store
+            .range(&items)
+            .map(|kv| kv.mod_revision)
+            .filter(|at| *at > revision);
+        assert!(
+            written.all(|at| at == store.latest()),
+            "with the end of the rollout"
+        );
     }
 }
 
 /// Other commands wait while the draft loses the changes.
 #[test]
 fn an_abort_reverts_only_a_release_within_the_bounds() {
-    let numbered = |count: usize| (0..count).map(|number| number.to_string()).collect::<Vec<_>>();
-    let cases = [(numbered(REVERTED_MAX), true), (numbered(REVERTED_MAX + 1), false), (vec!["0".repeat(4096)], false)];
+    let numbered = |count: usize| {
+        (0..count)
+            .map(|number| number.to_string())
+            .collect::<Vec<_>>()
+    };
+    let cases = [
+        (numbered(REVERTED_MAX), true),
+        (numbered(REVERTED_MAX + 1), false),
+        (vec!["0".repeat(4096)], false),
+    ];
     for (names, is_reverted) in cases {
         let mut store = live();
         let items: Vec<_> = names.iter().map(|name| (name.as_str(), "1")).collect();
         roll_out(&mut store, OnFailure::Halt, &items);
         control(&mut store, 2, RolloutAction::Abort);
         assert_eq!(rollout(&store).state, RolloutState::Aborted);
-        assert_eq!(value(&store, &format!("items/{}", names[0])).is_none(), is_reverted, "{} items", names.len());
+        assert_eq!(
+            value(&store, &format!("items/{}", names[0])).is_none(),
+            is_reverted,
+            "{} items",
+            names.len()
+        );
     }
 }
 
@@ -197,10 +316,17 @@ fn an_abort_reverts_only_a_release_within_the_bounds() {
 fn an_abort_does_not_read_all_of_a_draft_that_is_too_large() {
     let mut store = live();
     roll_out(&mut store, OnFailure::Halt, &[("a", "1"), ("b", "1")]);
-    store.put_all([(below(SET, b"items/a"), vec![0; BYTES_MAX + 1].into(), LeaseId::NONE)]);
+    store.put_all([(
+        below(SET, b"items/a"),
+        vec![0; BYTES_MAX + 1].into(),
+        LeaseId::NONE,
+    )]);
     control(&mut store, 2, RolloutAction::Abort);
     let aborted = rollout(&store);
-    assert_eq!((aborted.state, aborted.taken_back.kept.join(" ")), (RolloutState::Aborted, "a b".to_owned()));
+    assert_eq!(
+        (aborted.state, aborted.taken_back.kept.join(" ")),
+        (RolloutState::Aborted, "a b".to_owned())
+    );
     assert_eq!(value(&store, "items/b").as_deref(), Some("1"));
 }
 
@@ -209,8 +335,15 @@ fn an_abort_does_not_read_all_of_a_draft_that_is_too_large() {
 fn the_draft_keeps_a_first_release_that_is_aborted() {
     let mut store = MemoryLedger::default();
     edit(&mut store, vec![write("items/a", Some("1"))], vec![]);
-    let first = Publish { content: content(&[("a", "1")]).write(), base: None, ..to_rollout(OnFailure::Halt) };
-    assert_eq!(publish(&mut store, first), PublishOutcome::Published { version: 1 });
+    let first = Publish {
+        content: content(&[("a", "1")]).write(),
+        base: None,
+        ..to_rollout(OnFailure::Halt)
+    };
+    assert_eq!(
+        publish(&mut store, first),
+        PublishOutcome::Published { version: 1 }
+    );
     control(&mut store, 1, RolloutAction::Abort);
     assert_eq!(value(&store, "items/a").as_deref(), Some("1"));
 }
@@ -220,31 +353,70 @@ fn a_rollback_reverts_the_release_and_keeps_later_edits() {
     let mut store = live_with(&[("a", "1"), ("b", "1")]);
     let second = Publish {
         content: content(&[("a", "2"), ("b", "2")]).write(),
-        writes: vec![write("items/a", Some("2")), write("items/b", Some("2")), write("schema", Some("{}"))],
+        writes: vec![
+            write("items/a", Some("2")),
+            write("items/b", Some("2")),
+            write("schema", Some("{}")),
+        ],
         ..release(Target::Label("live".into()))
     };
     publish(&mut store, second);
     edit(&mut store, vec![write("items/b", Some("3"))], vec![]);
-    let back = Publish { base: Some(2), rollback_to: Some(1), ..release(Target::Label("live".into())) };
-    assert_eq!(publish(&mut store, back), PublishOutcome::Published { version: 3 });
-    assert_eq!((value(&store, "items/a").as_deref(), value(&store, "items/b").as_deref()), (Some("1"), Some("3")));
-    assert_eq!(value(&store, "schema").as_deref(), Some("{}"), "neither release has it");
+    let back = Publish {
+        base: Some(2),
+        rollback_to: Some(1),
+        ..release(Target::Label("live".into()))
+    };
+    assert_eq!(
+        publish(&mut store, back),
+        PublishOutcome::Published { version: 3 }
+    );
+    assert_eq!(
+        (
+            value(&store, "items/a").as_deref(),
+            value(&store, "items/b").as_deref()
+        ),
+        (Some("1"), Some("3"))
+    );
+    assert_eq!(
+        value(&store, "schema").as_deref(),
+        Some("{}"),
+        "neither release has it"
+    );
 }
 
 #[test]
 fn a_release_can_take_the_place_of_a_rollout() {
     let mut store = live_with(&[("a", "1"), ("b", "1")]);
     roll_out(&mut store, OnFailure::Halt, &[("a", "2"), ("b", "2")]);
-    let urgent =
-        |aborts| Publish { writes: vec![write("items/b", Some("3"))], aborts, ..release(Target::Label("live".into())) };
+    let urgent = |aborts| Publish {
+        writes: vec![write("items/b", Some("3"))],
+        aborts,
+        ..release(Target::Label("live".into()))
+    };
     for other in [None, Some(1)] {
-        assert_eq!(publish(&mut store, urgent(other)), PublishOutcome::RolloutActive { version: 2 });
+        assert_eq!(
+            publish(&mut store, urgent(other)),
+            PublishOutcome::RolloutActive { version: 2 }
+        );
     }
     let before = store.latest();
-    assert_eq!(publish(&mut store, urgent(Some(2))), PublishOutcome::Published { version: 3 });
-    assert_eq!((store.latest(), rollout(&store).state), (before.next(), RolloutState::Aborted));
+    assert_eq!(
+        publish(&mut store, urgent(Some(2))),
+        PublishOutcome::Published { version: 3 }
+    );
+    assert_eq!(
+        (store.latest(), rollout(&store).state),
+        (before.next(), RolloutState::Aborted)
+    );
     assert_eq!(value(&store, "labels/live").as_deref(), Some("3"));
-    assert_eq!((value(&store, "items/a").as_deref(), value(&store, "items/b").as_deref()), (Some("1"), Some("3")));
+    assert_eq!(
+        (
+            value(&store, "items/a").as_deref(),
+            value(&store, "items/b").as_deref()
+        ),
+        (Some("1"), Some("3"))
+    );
 }
 
 #[test]
@@ -252,21 +424,46 @@ fn a_step_ends_when_its_clients_have_stood_by_it_for_a_while() {
     let mut store = live();
     let mut baking = plan(OnFailure::Halt);
     baking.steps[0].bake_ms = 60_000;
-    publish(&mut store, release(Target::Rollout { label: "live".into(), plan: baking, begins_at_ms: None }));
+    publish(
+        &mut store,
+        release(Target::Rollout {
+            label: "live".into(),
+            plan: baking,
+            begins_at_ms: None,
+        }),
+    );
     assert_eq!(timer(&store), None, "it waits for clients, not for time");
     ack(&mut store, "a", 2, AckStatus::Applied);
     let (first, wait) = timer(&store).expect("a timer");
-    assert_eq!(wait, Timer { version: 2, step: 0, wait: Wait::ForMs(60_000) });
+    assert_eq!(
+        wait,
+        Timer {
+            version: 2,
+            step: 0,
+            wait: Wait::ForMs(60_000)
+        }
+    );
     assert_eq!((rollout(&store).step, rollout(&store).is_baking), (0, true));
     ack(&mut store, "b", 2, AckStatus::Applied);
-    assert_eq!(timer(&store), Some((first, wait)), "another report does not restart the time");
+    assert_eq!(
+        timer(&store),
+        Some((first, wait)),
+        "another report does not restart the time"
+    );
     ack(&mut store, "a", 2, AckStatus::Failed);
     ack(&mut store, "b", 2, AckStatus::Rejected);
-    assert_eq!((rollout(&store).state, timer(&store)), (RolloutState::Halted, None));
+    assert_eq!(
+        (rollout(&store).state, timer(&store)),
+        (RolloutState::Halted, None)
+    );
     ack(&mut store, "a", 2, AckStatus::Applied);
     control(&mut store, 2, RolloutAction::Resume);
     let (second, _) = timer(&store).expect("a timer");
-    assert_eq!(end_wait(&mut store, first), WaitOutcome::Obsolete, "that timer was replaced");
+    assert_eq!(
+        end_wait(&mut store, first),
+        WaitOutcome::Obsolete,
+        "that timer was replaced"
+    );
     assert_eq!(rollout(&store).step, 0);
     assert_eq!(end_wait(&mut store, second), WaitOutcome::Ended);
     assert_eq!((rollout(&store).step, timer(&store)), (1, None));
@@ -279,21 +476,42 @@ fn a_rollout_to_some_clients_waits_for_an_operator() {
     let mut some = plan(OnFailure::Rollback);
     some.steps.truncate(1);
     some.steps[0].bake_ms = 60_000;
-    publish(&mut store, release(Target::Rollout { label: "live".into(), plan: some, begins_at_ms: None }));
+    publish(
+        &mut store,
+        release(Target::Rollout {
+            label: "live".into(),
+            plan: some,
+            begins_at_ms: None,
+        }),
+    );
     ack(&mut store, "a", 2, AckStatus::Applied);
     assert!(!rollout(&store).is_ready, "its bake time has not passed");
     let (written, _) = timer(&store).expect("a timer");
     end_wait(&mut store, written);
-    let ready = |store: &MemoryLedger| (rollout(store).state, rollout(store).is_ready, timer(store).is_some());
+    let ready = |store: &MemoryLedger| {
+        (
+            rollout(store).state,
+            rollout(store).is_ready,
+            timer(store).is_some(),
+        )
+    };
     assert_eq!(ready(&store), (RolloutState::Running, true, false));
     control(&mut store, 2, RolloutAction::Pause);
     control(&mut store, 2, RolloutAction::Resume);
     assert_eq!(ready(&store), (RolloutState::Running, true, false));
-    assert_eq!(value(&store, "labels/live").as_deref(), Some("1"), "the other clients keep their release");
+    assert_eq!(
+        value(&store, "labels/live").as_deref(),
+        Some("1"),
+        "the other clients keep their release"
+    );
     let mut failed = store.clone();
     ack(&mut failed, "a", 2, AckStatus::Failed);
     ack(&mut failed, "b", 2, AckStatus::Failed);
-    assert_eq!(rollout(&failed).state, RolloutState::RolledBack, "failures still count");
+    assert_eq!(
+        rollout(&failed).state,
+        RolloutState::RolledBack,
+        "failures still count"
+    );
     control(&mut store, 2, RolloutAction::Promote);
     assert_eq!(rollout(&store).state, RolloutState::Completed);
     assert_eq!(value(&store, "labels/live").as_deref(), Some("2"));
@@ -302,7 +520,11 @@ fn a_rollout_to_some_clients_waits_for_an_operator() {
 #[test]
 fn a_promotion_ends_a_rollout_in_any_state() {
     let mut scheduled = live();
-    let at = Target::Rollout { label: "live".into(), plan: plan(OnFailure::Halt), begins_at_ms: Some(7) };
+    let at = Target::Rollout {
+        label: "live".into(),
+        plan: plan(OnFailure::Halt),
+        begins_at_ms: Some(7),
+    };
     publish(&mut scheduled, release(at));
     let mut halted = live();
     publish(&mut halted, to_rollout(OnFailure::Halt));
@@ -312,7 +534,10 @@ fn a_promotion_ends_a_rollout_in_any_state() {
         ack(&mut halted, client, 2, AckStatus::Failed);
     }
     for mut store in [scheduled, halted, paused] {
-        assert!(matches!(control(&mut store, 2, RolloutAction::Promote), ControlOutcome::Done(_)));
+        assert!(matches!(
+            control(&mut store, 2, RolloutAction::Promote),
+            ControlOutcome::Done(_)
+        ));
         assert_eq!((rollout(&store).begins_at_ms, timer(&store)), (None, None));
         assert_eq!(value(&store, "labels/live").as_deref(), Some("2"));
         let promoted = store.clone();
@@ -324,32 +549,62 @@ fn a_promotion_ends_a_rollout_in_any_state() {
 #[test]
 fn a_release_takes_effect_at_its_time() {
     let mut store = live();
-    let no_steps = Plan { steps: vec![], on_failure: OnFailure::Halt };
-    let at = |begins_at_ms| Target::Rollout { label: "live".into(), plan: no_steps.clone(), begins_at_ms };
+    let no_steps = Plan {
+        steps: vec![],
+        on_failure: OnFailure::Halt,
+    };
+    let at = |begins_at_ms| Target::Rollout {
+        label: "live".into(),
+        plan: no_steps.clone(),
+        begins_at_ms,
+    };
     assert_eq!(release(at(None)).check(), Err(Invalid::BadPlan));
     publish(&mut store, release(at(Some(7))));
     let (written, wait) = timer(&store).expect("a timer");
-    assert_eq!(wait, Timer { version: 2, step: 0, wait: Wait::UntilMs(7) });
+    assert_eq!(
+        wait,
+        Timer {
+            version: 2,
+            step: 0,
+            wait: Wait::UntilMs(7)
+        }
+    );
     assert_eq!(value(&store, "labels/live").as_deref(), Some("1"));
     assert!(rollout(&store).steps_begun().is_empty());
-    assert_eq!(publish(&mut store, to_rollout(OnFailure::Halt)), PublishOutcome::RolloutActive { version: 2 });
+    assert_eq!(
+        publish(&mut store, to_rollout(OnFailure::Halt)),
+        PublishOutcome::RolloutActive { version: 2 }
+    );
     let mut cancelled = store.clone();
     control(&mut cancelled, 2, RolloutAction::Abort);
-    assert_eq!((timer(&cancelled), end_wait(&mut cancelled, written)), (None, WaitOutcome::Obsolete));
+    assert_eq!(
+        (timer(&cancelled), end_wait(&mut cancelled, written)),
+        (None, WaitOutcome::Obsolete)
+    );
     control(&mut store, 2, RolloutAction::Pause);
     assert_eq!(timer(&store), None);
     control(&mut store, 2, RolloutAction::Resume);
     let (written, _) = timer(&store).expect("a timer");
     let before = store.latest();
     assert_eq!(end_wait(&mut store, written), WaitOutcome::Ended);
-    assert_eq!((store.latest(), rollout(&store).state), (before.next(), RolloutState::Completed));
-    assert_eq!((value(&store, "labels/live").as_deref(), timer(&store)), (Some("2"), None));
+    assert_eq!(
+        (store.latest(), rollout(&store).state),
+        (before.next(), RolloutState::Completed)
+    );
+    assert_eq!(
+        (value(&store, "labels/live").as_deref(), timer(&store)),
+        (Some("2"), None)
+    );
 }
 
 #[test]
 fn a_timer_without_its_rollout_goes() {
     let mut store = live();
-    let at = Target::Rollout { label: "live".into(), plan: plan(OnFailure::Halt), begins_at_ms: Some(7) };
+    let at = Target::Rollout {
+        label: "live".into(),
+        plan: plan(OnFailure::Halt),
+        begins_at_ms: Some(7),
+    };
     publish(&mut store, release(at));
     store.delete_all(&[below(SET, b"rollout")]);
     let (written, _) = timer(&store).expect("a timer");
@@ -362,11 +617,26 @@ fn an_acknowledgement_repeated_writes_nothing() {
     let mut store = live();
     let first = ack(&mut store, "a", 1, AckStatus::Applied);
     let before = store.clone();
-    assert_eq!(first, AckOutcome::Noted { revision: store.latest(), is_new: true });
+    assert_eq!(
+        first,
+        AckOutcome::Noted {
+            revision: store.latest(),
+            is_new: true
+        }
+    );
     let second = ack(&mut store, "a", 1, AckStatus::Applied);
-    assert_eq!(second, AckOutcome::Noted { revision: store.latest(), is_new: false });
+    assert_eq!(
+        second,
+        AckOutcome::Noted {
+            revision: store.latest(),
+            is_new: false
+        }
+    );
     assert_eq!(store, before);
-    assert_eq!(ack(&mut store, "a", 9, AckStatus::Applied), AckOutcome::NoSuchRelease);
+    assert_eq!(
+        ack(&mut store, "a", 9, AckStatus::Applied),
+        AckOutcome::NoSuchRelease
+    );
     let other = LeaseId::new(8);
     store.grant(other, 10);
     let report = Acknowledge {
@@ -378,20 +648,42 @@ fn an_acknowledgement_repeated_writes_nothing() {
         value: "".into(),
     };
     let conflict = AckOutcome::Conflict { lease: LEASE };
-    assert_eq!(store.run(report), conflict, "another process has the same name");
+    assert_eq!(
+        store.run(report),
+        conflict,
+        "another process has the same name"
+    );
     store.revoke(LEASE);
-    assert_eq!(value(&store, "clients/a"), None, "the report ends with the session");
-    assert_eq!(ack(&mut store, "a", 1, AckStatus::Applied), AckOutcome::SessionExpired);
+    assert_eq!(
+        value(&store, "clients/a"),
+        None,
+        "the report ends with the session"
+    );
+    assert_eq!(
+        ack(&mut store, "a", 1, AckStatus::Applied),
+        AckOutcome::SessionExpired
+    );
 }
 
 #[test]
 fn a_release_deletes_few_large_acknowledgements() {
     let mut store = live();
-    let (acks, large) = (below(SET, b"acks/0000000000000001/"), Bytes::from(vec![b'x'; 200_000]));
-    store.put_all((10..30).map(|client| (below(&acks, client.to_string().as_bytes()), large.clone(), LeaseId::NONE)));
+    let acks = below(SET, b"acks/0000000000000001/");
+    let large = Bytes::from(vec![b'x'; 200_000]);
+    store.put_all((10..30).map(|client| {
+        (
+            below(&acks, client.to_string().as_bytes()),
+            large.clone(),
+            LeaseId::NONE,
+        )
+    }));
     let left = |store: &MemoryLedger| store.range(&KeyRange::prefix(acks.clone())).count();
     publish(&mut store, to_rollout(OnFailure::Halt));
-    assert_eq!(left(&store), 14, "the sixth value reaches the limit of 1 MiB");
+    assert_eq!(
+        left(&store),
+        14,
+        "the sixth value reaches the limit of 1 MiB"
+    );
     ack(&mut store, "a", 2, AckStatus::Applied);
     assert_eq!(left(&store), 12, "later commands delete the rest");
 }

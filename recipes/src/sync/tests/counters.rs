@@ -7,34 +7,68 @@ const KEY: &str = "/ns/counters/stock";
 /// Commands with any content.
 pub(super) fn commands() -> impl Strategy<Value = Command> {
     let bound = || option::of(any::<i64>());
-    let increment =
-        (bytes(), any::<i64>(), bound(), bound()).prop_map(|(key, by, min, max)| Increment { key, by, min, max });
-    let set_counter = (bytes(), any::<i64>(), bound()).prop_map(|(key, value, expect)| SetCounter {
-        key,
-        value,
-        expect: expect.map(Revision::new),
-    });
-    prop_oneof![increment.prop_map(Command::Increment), set_counter.prop_map(Command::SetCounter)]
+    let increment = (bytes(), any::<i64>(), bound(), bound())
+        .prop_map(|(key, by, min, max)| Increment { key, by, min, max });
+    let set_counter =
+        (bytes(), any::<i64>(), bound()).prop_map(|(key, value, expect)| SetCounter {
+            key,
+            value,
+            expect: expect.map(Revision::new),
+        });
+    prop_oneof![
+        increment.prop_map(Command::Increment),
+        set_counter.prop_map(Command::SetCounter)
+    ]
 }
 
 fn add(ledger: &mut MemoryLedger, by: i64, min: Option<i64>, max: Option<i64>) -> CounterOutcome {
-    run(ledger, Increment { key: KEY.into(), by, min, max })
+    run(
+        ledger,
+        Increment {
+            key: KEY.into(),
+            by,
+            min,
+            max,
+        },
+    )
 }
 
 fn set(ledger: &mut MemoryLedger, value: i64, expect: Option<Revision>) -> CounterOutcome {
-    run(ledger, SetCounter { key: KEY.into(), value, expect })
+    run(
+        ledger,
+        SetCounter {
+            key: KEY.into(),
+            value,
+            expect,
+        },
+    )
 }
 
 #[test]
 fn an_increment_beyond_the_bounds_changes_nothing() {
     let mut ledger = MemoryLedger::default();
-    assert!(matches!(add(&mut ledger, 5, None, None), CounterOutcome::Changed { value: 5, .. }));
+    assert!(matches!(
+        add(&mut ledger, 5, None, None),
+        CounterOutcome::Changed { value: 5, .. }
+    ));
     let before = ledger.clone();
-    assert_eq!(add(&mut ledger, -6, Some(0), None), CounterOutcome::OutOfBounds { value: 5 });
-    assert_eq!(add(&mut ledger, 1, None, Some(5)), CounterOutcome::OutOfBounds { value: 5 });
-    assert_eq!(add(&mut ledger, i64::MAX, None, None), CounterOutcome::OutOfBounds { value: 5 });
+    assert_eq!(
+        add(&mut ledger, -6, Some(0), None),
+        CounterOutcome::OutOfBounds { value: 5 }
+    );
+    assert_eq!(
+        add(&mut ledger, 1, None, Some(5)),
+        CounterOutcome::OutOfBounds { value: 5 }
+    );
+    assert_eq!(
+        add(&mut ledger, i64::MAX, None, None),
+        CounterOutcome::OutOfBounds { value: 5 }
+    );
     assert_eq!(ledger, before);
-    assert!(matches!(add(&mut ledger, -5, Some(0), None), CounterOutcome::Changed { value: 0, .. }));
+    assert!(matches!(
+        add(&mut ledger, -5, Some(0), None),
+        CounterOutcome::Changed { value: 0, .. }
+    ));
 }
 
 #[test]
@@ -44,9 +78,20 @@ fn a_value_is_set_only_where_it_was_expected() {
         panic!("a new counter was not set")
     };
     assert_eq!(counter.mod_revision, Revision::new(2));
-    assert_eq!(set(&mut ledger, 8, Some(Revision::ZERO)), CounterOutcome::Conflict { current: Revision::new(2) });
-    assert!(matches!(set(&mut ledger, 8, Some(Revision::new(2))), CounterOutcome::Changed { value: 8, .. }));
-    assert!(matches!(set(&mut ledger, 9, None), CounterOutcome::Changed { value: 9, .. }));
+    assert_eq!(
+        set(&mut ledger, 8, Some(Revision::ZERO)),
+        CounterOutcome::Conflict {
+            current: Revision::new(2)
+        }
+    );
+    assert!(matches!(
+        set(&mut ledger, 8, Some(Revision::new(2))),
+        CounterOutcome::Changed { value: 8, .. }
+    ));
+    assert!(matches!(
+        set(&mut ledger, 9, None),
+        CounterOutcome::Changed { value: 9, .. }
+    ));
     assert_eq!(value(&ledger, KEY).as_deref(), Some("9"));
 }
 
@@ -55,9 +100,16 @@ fn a_value_that_is_no_number_is_not_changed() {
     for text in ["", "x", "+1", "01", "1 ", "9223372036854775808"] {
         let mut ledger = MemoryLedger::default();
         ledger.put_all([(KEY.into(), text.into(), LeaseId::NONE)]);
-        assert_eq!(add(&mut ledger, 1, None, None), CounterOutcome::NotANumber, "{text:?}");
+        assert_eq!(
+            add(&mut ledger, 1, None, None),
+            CounterOutcome::NotANumber,
+            "{text:?}"
+        );
         assert_eq!(value(&ledger, KEY).as_deref(), Some(text));
-        assert!(matches!(set(&mut ledger, 1, None), CounterOutcome::Changed { .. }), "but can be replaced");
+        assert!(
+            matches!(set(&mut ledger, 1, None), CounterOutcome::Changed { .. }),
+            "but can be replaced"
+        );
     }
 }
 
@@ -66,7 +118,8 @@ proptest! {
 
     #[test]
     fn a_counter_is_the_sum_of_the_increments_within_bounds(steps in vec(-10..=10_i64, 0..50)) {
-        let (mut ledger, mut sum) = (MemoryLedger::default(), 0);
+        let mut ledger = MemoryLedger::default();
+        let mut sum = 0;
         for by in steps {
             let fits = (0..=20).contains(&(sum + by));
             let outcome = add(&mut ledger, by, Some(0), Some(20));

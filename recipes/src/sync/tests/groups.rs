@@ -6,38 +6,71 @@ const GROUP: &str = "/ns/groups/workers/";
 
 /// Commands with any content.
 pub(super) fn commands() -> impl Strategy<Value = Command> {
-    let join = (bytes(), session(), bytes()).prop_map(|(prefix, session, value)| Join { prefix, session, value });
+    let join = (bytes(), session(), bytes()).prop_map(|(prefix, session, value)| Join {
+        prefix,
+        session,
+        value,
+    });
     join.prop_map(Command::Join)
 }
 
 fn join(ledger: &mut MemoryLedger, session: Session, value: &'static str) -> JoinOutcome {
-    run(ledger, Join { prefix: GROUP.into(), session, value: value.into() })
+    run(
+        ledger,
+        Join {
+            prefix: GROUP.into(),
+            session,
+            value: value.into(),
+        },
+    )
 }
 
 #[test]
 fn a_member_is_there_as_long_as_its_session() {
     let mut ledger = with_leases(2);
-    assert!(matches!(join(&mut ledger, existing(1), "a"), JoinOutcome::Joined { is_new: true, .. }));
-    assert!(matches!(join(&mut ledger, Session::New(opening(3)), "c"), JoinOutcome::Joined { is_new: true, .. }));
+    assert!(matches!(
+        join(&mut ledger, existing(1), "a"),
+        JoinOutcome::Joined { is_new: true, .. }
+    ));
+    assert!(matches!(
+        join(&mut ledger, Session::New(opening(3)), "c"),
+        JoinOutcome::Joined { is_new: true, .. }
+    ));
     let before = ledger.clone();
-    assert!(matches!(join(&mut ledger, existing(1), "a"), JoinOutcome::Joined { is_new: false, .. }));
+    assert!(matches!(
+        join(&mut ledger, existing(1), "a"),
+        JoinOutcome::Joined { is_new: false, .. }
+    ));
     assert_eq!(ledger, before, "joining again writes nothing");
-    let JoinOutcome::Joined { member, is_new: false } = join(&mut ledger, existing(1), "b") else {
+    let JoinOutcome::Joined {
+        member,
+        is_new: false,
+    } = join(&mut ledger, existing(1), "b")
+    else {
         panic!("an existing member was not found")
     };
     assert_eq!((member.value.as_ref(), member.version), (&b"b"[..], 2));
     assert_eq!(names(&ledger, GROUP), ["1", "3"]);
     ledger.revoke(lease(1));
     assert_eq!(names(&ledger, GROUP), ["3"]);
-    assert_eq!(join(&mut ledger, existing(1), "a"), JoinOutcome::NoSession(NoSession::Expired));
-    assert_eq!(join(&mut ledger, Session::New(opening(2)), "x"), JoinOutcome::NoSession(NoSession::Conflict));
+    assert_eq!(
+        join(&mut ledger, existing(1), "a"),
+        JoinOutcome::NoSession(NoSession::Expired)
+    );
+    assert_eq!(
+        join(&mut ledger, Session::New(opening(2)), "x"),
+        JoinOutcome::NoSession(NoSession::Conflict)
+    );
 }
 
 #[test]
 fn a_member_that_came_without_a_session_is_taken_over_by_the_session_it_is_named_after() {
     let mut ledger = with_leases(1);
     ledger.put_all([(format!("{GROUP}1").into(), "a".into(), LeaseId::NONE)]);
-    assert!(matches!(join(&mut ledger, existing(1), "a"), JoinOutcome::Joined { is_new: false, .. }));
+    assert!(matches!(
+        join(&mut ledger, existing(1), "a"),
+        JoinOutcome::Joined { is_new: false, .. }
+    ));
     ledger.revoke(lease(1));
     assert!(names(&ledger, GROUP).is_empty());
 }

@@ -10,31 +10,55 @@ const PARTIES: &str = "/ns/_meta/latches/start/";
 
 /// Commands with any content.
 pub(super) fn commands() -> impl Strategy<Value = Command> {
-    let set = (bytes(), bytes(), any::<u32>()).prop_map(|(key, parties, count)| SetLatch { key, parties, count });
-    let count_down =
-        (bytes(), bytes(), option::of(bytes())).prop_map(|(key, parties, by)| CountDown { key, parties, by });
+    let set = (bytes(), bytes(), any::<u32>()).prop_map(|(key, parties, count)| SetLatch {
+        key,
+        parties,
+        count,
+    });
+    let count_down = (bytes(), bytes(), option::of(bytes()))
+        .prop_map(|(key, parties, by)| CountDown { key, parties, by });
     prop_oneof![
         set.prop_map(Command::SetLatch),
         count_down.prop_map(Command::CountDown),
-        (bytes(), bytes(), any::<bool>()).prop_map(|(key, parties, is_continued)| Command::DropLatch(DropLatch {
-            key,
-            parties,
-            is_continued
-        })),
+        (bytes(), bytes(), any::<bool>()).prop_map(|(key, parties, is_continued)| {
+            Command::DropLatch(DropLatch {
+                key,
+                parties,
+                is_continued,
+            })
+        }),
     ]
 }
 
 fn set(ledger: &mut MemoryLedger, count: u32) -> LatchOutcome {
-    run(ledger, SetLatch { key: KEY.into(), parties: PARTIES.into(), count })
+    run(
+        ledger,
+        SetLatch {
+            key: KEY.into(),
+            parties: PARTIES.into(),
+            count,
+        },
+    )
 }
 
 fn count_down(ledger: &mut MemoryLedger, by: Option<&'static str>) -> LatchOutcome {
     let by = by.map(Bytes::from);
-    run(ledger, CountDown { key: KEY.into(), parties: PARTIES.into(), by })
+    run(
+        ledger,
+        CountDown {
+            key: KEY.into(),
+            parties: PARTIES.into(),
+            by,
+        },
+    )
 }
 
 fn status(remaining: u64, count: u64, is_changed: bool) -> LatchOutcome {
-    LatchOutcome::Counted { remaining, count, is_changed }
+    LatchOutcome::Counted {
+        remaining,
+        count,
+        is_changed,
+    }
 }
 
 #[test]
@@ -50,7 +74,11 @@ fn a_named_party_counts_once_and_an_unnamed_one_every_time() {
     assert_eq!(ledger, before);
     assert_eq!(count_down(&mut ledger, None), status(1, 3, true));
     assert_eq!(count_down(&mut ledger, None), status(0, 3, true));
-    assert_eq!(count_down(&mut ledger, Some("b")), status(0, 3, false), "an open latch stays open");
+    assert_eq!(
+        count_down(&mut ledger, Some("b")),
+        status(0, 3, false),
+        "an open latch stays open"
+    );
     assert_eq!(value(&ledger, KEY).as_deref(), Some("0 3"));
 }
 
@@ -59,25 +87,47 @@ fn a_latch_that_is_set_up_again_has_forgotten_its_parties() {
     let mut ledger = MemoryLedger::default();
     set(&mut ledger, 2);
     count_down(&mut ledger, Some("a"));
-    let drop = DropLatch { key: KEY.into(), parties: PARTIES.into(), is_continued: false };
+    let drop = DropLatch {
+        key: KEY.into(),
+        parties: PARTIES.into(),
+        is_continued: false,
+    };
     assert_eq!(run(&mut ledger, drop.clone()), LatchOutcome::Missing);
     assert!(names(&ledger, "/ns/").is_empty());
     set(&mut ledger, 2);
     assert_eq!(count_down(&mut ledger, Some("a")), status(1, 2, true));
     ledger.delete_range(&KeyRange::Single(KEY.into()));
     set(&mut ledger, 2);
-    assert_eq!(count_down(&mut ledger, Some("a")), status(1, 2, true), "the parties of a deleted key do not count");
+    assert_eq!(
+        count_down(&mut ledger, Some("a")),
+        status(1, 2, true),
+        "the parties of a deleted key do not count"
+    );
     run(&mut ledger, drop.clone());
-    assert_eq!(run(&mut ledger, drop), LatchOutcome::Missing, "a repetition is safe");
+    assert_eq!(
+        run(&mut ledger, drop),
+        LatchOutcome::Missing,
+        "a repetition is safe"
+    );
 }
 
 #[test]
 fn many_parties_are_deleted_in_steps_before_the_next_latch_begins() {
     let mut ledger = MemoryLedger::default();
     set(&mut ledger, LATCH_COUNT_MAX);
-    let party = |number: usize| (Bytes::from(format!("{PARTIES}{number}")), Bytes::new(), LeaseId::NONE);
+    let party = |number: usize| {
+        (
+            Bytes::from(format!("{PARTIES}{number}")),
+            Bytes::new(),
+            LeaseId::NONE,
+        )
+    };
     ledger.put_all((0..=2 * PARTIES_AT_ONCE).map(party));
-    let drop = DropLatch { key: KEY.into(), parties: PARTIES.into(), is_continued: false };
+    let drop = DropLatch {
+        key: KEY.into(),
+        parties: PARTIES.into(),
+        is_continued: false,
+    };
     assert_eq!(run(&mut ledger, drop), LatchOutcome::PartiesRemain);
     assert_eq!(set(&mut ledger, 2), LatchOutcome::PartiesRemain);
     assert_eq!(count_down(&mut ledger, None), LatchOutcome::Missing);
@@ -89,9 +139,19 @@ fn many_parties_are_deleted_in_steps_before_the_next_latch_begins() {
 fn a_deletion_in_steps_leaves_a_latch_that_is_created_meanwhile() {
     let mut ledger = MemoryLedger::default();
     set(&mut ledger, LATCH_COUNT_MAX);
-    let party = |number: usize| (Bytes::from(format!("{PARTIES}{number}")), Bytes::new(), LeaseId::NONE);
+    let party = |number: usize| {
+        (
+            Bytes::from(format!("{PARTIES}{number}")),
+            Bytes::new(),
+            LeaseId::NONE,
+        )
+    };
     ledger.put_all((0..=2 * PARTIES_AT_ONCE).map(party));
-    let drop = |is_continued| DropLatch { key: KEY.into(), parties: PARTIES.into(), is_continued };
+    let drop = |is_continued| DropLatch {
+        key: KEY.into(),
+        parties: PARTIES.into(),
+        is_continued,
+    };
     assert_eq!(run(&mut ledger, drop(false)), LatchOutcome::PartiesRemain);
     assert_eq!(run(&mut ledger, drop(true)), LatchOutcome::PartiesRemain);
     assert_eq!(set(&mut ledger, 2), status(2, 2, true));
@@ -103,7 +163,11 @@ fn a_deletion_in_steps_leaves_a_latch_that_is_created_meanwhile() {
 
 #[test]
 fn counts_are_bounded() {
-    let with = |count| SetLatch { key: KEY.into(), parties: PARTIES.into(), count };
+    let with = |count| SetLatch {
+        key: KEY.into(),
+        parties: PARTIES.into(),
+        count,
+    };
     assert_eq!(with(LATCH_COUNT_MAX).check(), Ok(()));
     for count in [0, LATCH_COUNT_MAX + 1] {
         assert_eq!(with(count).check(), Err(Invalid::CountOutOfRange));

@@ -7,21 +7,29 @@ const LEADER: &str = "/ns/priority-elections/shards/leader";
 
 /// Commands with any content.
 pub(super) fn commands() -> impl Strategy<Value = Command> {
-    let nominate =
-        (bytes(), session(), bytes()).prop_map(|(prefix, session, value)| Nominate { prefix, session, value });
-    let step_down = (bytes(), any::<i64>(), option::of(any::<i64>()), option::of(any::<i64>())).prop_map(
-        |(prefix, id, term, successor)| StepDown {
+    let nominate = (bytes(), session(), bytes()).prop_map(|(prefix, session, value)| Nominate {
+        prefix,
+        session,
+        value,
+    });
+    let step_down = (
+        bytes(),
+        any::<i64>(),
+        option::of(any::<i64>()),
+        option::of(any::<i64>()),
+    )
+        .prop_map(|(prefix, id, term, successor)| StepDown {
             prefix,
             lease: lease(id),
             term: term.map(Revision::new),
             successor: successor.map(lease),
-        },
-    );
-    let announce = (bytes(), any::<i64>(), bytes()).prop_map(|(leadership, term, value)| Announce {
-        leadership,
-        term: Revision::new(term),
-        value,
-    });
+        });
+    let announce =
+        (bytes(), any::<i64>(), bytes()).prop_map(|(leadership, term, value)| Announce {
+            leadership,
+            term: Revision::new(term),
+            value,
+        });
     prop_oneof![
         nominate.prop_map(Command::Nominate),
         announce.prop_map(Command::Announce),
@@ -31,8 +39,19 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
 }
 
 fn nominate(ledger: &mut MemoryLedger, id: i64, priority: i32) -> NominateOutcome {
-    let value = Candidate { priority, ..Candidate::default() }.write();
-    run(ledger, Nominate { prefix: SHARDS.into(), session: existing(id), value })
+    let value = Candidate {
+        priority,
+        ..Candidate::default()
+    }
+    .write();
+    run(
+        ledger,
+        Nominate {
+            prefix: SHARDS.into(),
+            session: existing(id),
+            value,
+        },
+    )
 }
 
 /// The number of candidates before this one, and the leader's term.
@@ -44,14 +63,27 @@ fn rank(outcome: &NominateOutcome) -> (usize, Revision) {
     }
 }
 
-fn step_down(ledger: &mut MemoryLedger, id: i64, term: Option<Revision>, successor: Option<i64>) -> StepDownOutcome {
-    let command = StepDown { prefix: SHARDS.into(), lease: lease(id), term, successor: successor.map(lease) };
+fn step_down(
+    ledger: &mut MemoryLedger,
+    id: i64,
+    term: Option<Revision>,
+    successor: Option<i64>,
+) -> StepDownOutcome {
+    let command = StepDown {
+        prefix: SHARDS.into(),
+        lease: lease(id),
+        term,
+        successor: successor.map(lease),
+    };
     run(ledger, command)
 }
 
 /// The leader and its term.
 fn leader(ledger: &MemoryLedger) -> Option<(i64, Revision)> {
-    let ranking = Ranking::of(SHARDS.as_bytes(), ledger.range(&KeyRange::prefix(SHARDS.into())));
+    let ranking = Ranking::of(
+        SHARDS.as_bytes(),
+        ledger.range(&KeyRange::prefix(SHARDS.into())),
+    );
     Some((ranking.line.first()?.lease.get(), ranking.term?))
 }
 
@@ -64,13 +96,23 @@ fn a_leader_stays_and_the_highest_priority_succeeds_it() {
     }
     let first = leader(&ledger).expect("a leader");
     assert_eq!(first.0, 1, "a higher priority replaces no leader");
-    assert_eq!(step_down(&mut ledger, 1, Some(first.1), None), StepDownOutcome::Gone);
+    assert_eq!(
+        step_down(&mut ledger, 1, Some(first.1), None),
+        StepDownOutcome::Gone
+    );
     for next in [3, 2, 4, 5] {
         assert_eq!(leader(&ledger).map(|(id, _)| id), Some(next));
         ledger.revoke(lease(next));
     }
-    assert_eq!(names(&ledger, SHARDS), Vec::<String>::new(), "nothing is left behind");
-    assert_eq!(nominate(&mut ledger, 5, 0), NominateOutcome::NoSession(NoSession::Expired));
+    assert_eq!(
+        names(&ledger, SHARDS),
+        Vec::<String>::new(),
+        "nothing is left behind"
+    );
+    assert_eq!(
+        nominate(&mut ledger, 5, 0),
+        NominateOutcome::NoSession(NoSession::Expired)
+    );
 }
 
 #[test]
@@ -81,18 +123,38 @@ fn a_leader_hands_over_to_the_successor_that_it_names() {
     }
     let (_, term) = leader(&ledger).expect("a leader");
     let before = ledger.clone();
-    assert_eq!(step_down(&mut ledger, 1, None, Some(4)), StepDownOutcome::NoSuccessor);
+    assert_eq!(
+        step_down(&mut ledger, 1, None, Some(4)),
+        StepDownOutcome::NoSuccessor
+    );
     assert_eq!(
         step_down(&mut ledger, 1, None, Some(1)),
         StepDownOutcome::NoSuccessor,
         "a leader cannot name itself as the successor"
     );
-    assert_eq!(step_down(&mut ledger, 2, None, Some(3)), StepDownOutcome::NotLeader { term: Some(term) });
-    assert_eq!(step_down(&mut ledger, 1, Some(term.next()), None), StepDownOutcome::NotLeader { term: Some(term) });
+    assert_eq!(
+        step_down(&mut ledger, 2, None, Some(3)),
+        StepDownOutcome::NotLeader { term: Some(term) }
+    );
+    assert_eq!(
+        step_down(&mut ledger, 1, Some(term.next()), None),
+        StepDownOutcome::NotLeader { term: Some(term) }
+    );
     assert_eq!(ledger, before);
-    assert_eq!(step_down(&mut ledger, 1, Some(term), Some(2)), StepDownOutcome::Gone);
-    assert_eq!(leader(&ledger), Some((2, term.next().next().next())), "in the revision in which the other left");
-    assert_eq!(step_down(&mut ledger, 1, Some(term), Some(2)), StepDownOutcome::NotStanding, "its reply was lost");
+    assert_eq!(
+        step_down(&mut ledger, 1, Some(term), Some(2)),
+        StepDownOutcome::Gone
+    );
+    assert_eq!(
+        leader(&ledger),
+        Some((2, term.next().next().next())),
+        "in the revision in which the other left"
+    );
+    assert_eq!(
+        step_down(&mut ledger, 1, Some(term), Some(2)),
+        StepDownOutcome::NotStanding,
+        "its reply was lost"
+    );
 }
 
 #[test]
@@ -105,7 +167,11 @@ fn a_repeated_nomination_changes_only_the_value() {
     assert_eq!(rank(&nominate(&mut ledger, 2, 3)), stood);
     assert_eq!(ledger, before);
     let (_, term) = leader(&ledger).expect("a leader");
-    assert_eq!(rank(&nominate(&mut ledger, 1, -7)), (0, term), "a leader keeps its term, whatever its priority");
+    assert_eq!(
+        rank(&nominate(&mut ledger, 1, -7)),
+        (0, term),
+        "a leader keeps its term, whatever its priority"
+    );
 }
 
 #[test]
@@ -114,13 +180,24 @@ fn only_the_leader_of_the_term_announces_something_and_its_priority_stays() {
     nominate(&mut ledger, 1, 4);
     nominate(&mut ledger, 2, 9);
     let (_, term) = leader(&ledger).expect("a leader");
-    let said = Candidate { value: "new".into(), ..Candidate::default() }.write();
-    let announce = |term| Announce { leadership: LEADER.into(), term, value: said.clone() };
+    let said = Candidate {
+        value: "new".into(),
+        ..Candidate::default()
+    }
+    .write();
+    let announce = |term| Announce {
+        leadership: LEADER.into(),
+        term,
+        value: said.clone(),
+    };
     let AnnounceOutcome::Announced { leader: now } = run(&mut ledger, announce(term)) else {
         panic!("the leader could not announce anything")
     };
     let said = Candidate::read(&now.value);
-    assert_eq!((now.lease, said.priority, said.value), (lease(1), 4, "new".into()));
+    assert_eq!(
+        (now.lease, said.priority, said.value),
+        (lease(1), 4, "new".into())
+    );
     let shards = KeyRange::prefix(SHARDS.into());
     let keys = ledger.range(&shards);
     assert_eq!(Ranking::of(SHARDS.as_bytes(), keys).since_ms, Some(0));
@@ -133,7 +210,9 @@ fn only_the_leader_of_the_term_announces_something_and_its_priority_stays() {
 #[test]
 fn a_waiting_candidate_fills_a_vacancy() {
     let mut ledger = with_leases(2);
-    let succeed = || FillVacancy { prefix: SHARDS.into() };
+    let succeed = || FillVacancy {
+        prefix: SHARDS.into(),
+    };
     run(&mut ledger, succeed());
     assert_eq!(names(&ledger, SHARDS), Vec::<String>::new());
     nominate(&mut ledger, 1, 0);
@@ -150,23 +229,51 @@ fn a_waiting_candidate_fills_a_vacancy() {
 #[test]
 fn a_priority_counts_only_at_the_front_of_a_value() {
     for priority in [i32::MIN, 0, i32::MAX] {
-        assert_eq!(Candidate::read(&Candidate { priority, ..Candidate::default() }.write()).priority, priority);
+        assert_eq!(
+            Candidate::read(
+                &Candidate {
+                    priority,
+                    ..Candidate::default()
+                }
+                .write()
+            )
+            .priority,
+            priority
+        );
     }
     let mut ledger = with_leases(3);
     nominate(&mut ledger, 1, 0);
     nominate(&mut ledger, 2, 1);
     let value = Bytes::from_static(b"{\"content_type\":\"text/plain\",\"priority\":9}\n");
     assert_eq!(Candidate::read(&value).priority, 0);
-    let outcome = run(&mut ledger, Nominate { prefix: SHARDS.into(), session: existing(3), value });
+    let outcome = run(
+        &mut ledger,
+        Nominate {
+            prefix: SHARDS.into(),
+            session: existing(3),
+            value,
+        },
+    );
     assert_eq!(rank(&outcome).0, 2);
 }
 
 #[test]
 fn a_candidate_decodes_to_itself() {
     let value = Bytes::from_static(b"\xff\nx");
-    let candidate = Candidate { priority: -3, content_type: Some("text/plain".into()), value: value.clone() };
+    let candidate = Candidate {
+        priority: -3,
+        content_type: Some("text/plain".into()),
+        value: value.clone(),
+    };
     assert_eq!(Candidate::read(&candidate.write()), candidate);
-    assert_eq!(Candidate::read(&value), Candidate { value, ..Candidate::default() }, "of another client");
+    assert_eq!(
+        Candidate::read(&value),
+        Candidate {
+            value,
+            ..Candidate::default()
+        },
+        "of another client"
+    );
     let led = |key: &'static str| election_led(&key.into());
     assert_eq!(led(LEADER), Some(SHARDS.into()));
     for other in [
@@ -191,7 +298,10 @@ struct Model {
 impl Model {
     fn next(&self) -> Option<i64> {
         let order = |(id, (priority, since)): (&i64, &(i32, usize))| (-priority, *since, *id);
-        self.status.iter().min_by_key(|one| order(*one)).map(|(id, _)| *id)
+        self.status
+            .iter()
+            .min_by_key(|one| order(*one))
+            .map(|(id, _)| *id)
     }
 
     fn leave(&mut self, id: i64, successor: Option<i64>) {
@@ -207,7 +317,8 @@ proptest! {
 
     #[test]
     fn a_priority_election_is_its_model(steps in vec((0..6_u8, 1..=5_i64, -2..=2_i32, 1..=5_i64), 1..60)) {
-        let (mut ledger, mut model) = (with_leases(5), Model::default());
+        let mut ledger = with_leases(5);
+        let mut model = Model::default();
         let mut last = None;
         for (at, (kind, id, priority, successor)) in steps.into_iter().enumerate() {
             match kind {

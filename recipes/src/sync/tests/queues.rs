@@ -11,25 +11,50 @@ const ATTEMPTS: &str = "/ns/_meta/queues/jobs/max_attempts";
 
 /// Commands with any content.
 pub(super) fn commands() -> impl Strategy<Value = Command> {
-    let send = (bytes(), bytes(), bytes(), option::of(open_strategy()))
-        .prop_map(|(messages, holds, value, delay)| Send { messages, holds, value, delay });
-    let take =
-        (bytes(), bytes(), bytes(), bytes(), session()).prop_map(|(messages, holds, dead, attempts_max, session)| {
-            Take { messages, holds, dead, attempts_max, session }
+    let send = (bytes(), bytes(), bytes(), option::of(open_strategy())).prop_map(
+        |(messages, holds, value, delay)| Send {
+            messages,
+            holds,
+            value,
+            delay,
+        },
+    );
+    let take = (bytes(), bytes(), bytes(), bytes(), session()).prop_map(
+        |(messages, holds, dead, attempts_max, session)| Take {
+            messages,
+            holds,
+            dead,
+            attempts_max,
+            session,
+        },
+    );
+    let verdict = prop_oneof![
+        Just(Verdict::Done),
+        option::of(open_strategy()).prop_map(|delay| Verdict::Return { delay })
+    ];
+    let settle =
+        (bytes(), bytes(), any::<i64>(), verdict).prop_map(|(message, hold, token, verdict)| {
+            Settle {
+                message,
+                hold,
+                token: Revision::new(token),
+                verdict,
+            }
         });
-    let verdict =
-        prop_oneof![Just(Verdict::Done), option::of(open_strategy()).prop_map(|delay| Verdict::Return { delay })];
-    let settle = (bytes(), bytes(), any::<i64>(), verdict).prop_map(|(message, hold, token, verdict)| Settle {
-        message,
-        hold,
-        token: Revision::new(token),
-        verdict,
-    });
-    prop_oneof![send.prop_map(Command::Send), take.prop_map(Command::Take), settle.prop_map(Command::Settle),]
+    prop_oneof![
+        send.prop_map(Command::Send),
+        take.prop_map(Command::Take),
+        settle.prop_map(Command::Settle),
+    ]
 }
 
 fn send(ledger: &mut MemoryLedger, text: &'static str, delay: Option<OpenSession>) -> Bytes {
-    let send = Send { messages: MESSAGES.into(), holds: HOLDS.into(), value: text.into(), delay };
+    let send = Send {
+        messages: MESSAGES.into(),
+        holds: HOLDS.into(),
+        value: text.into(),
+        delay,
+    };
     run(ledger, send)
 }
 
@@ -44,8 +69,17 @@ fn take(ledger: &mut MemoryLedger, session: Session) -> TakeOutcome {
     run(ledger, take)
 }
 
-fn settle(ledger: &mut MemoryLedger, (message, hold): &(KeyValue, KeyValue), verdict: Verdict) -> SettleOutcome {
-    let settle = Settle { message: message.key.clone(), hold: hold.key.clone(), token: hold.create_revision, verdict };
+fn settle(
+    ledger: &mut MemoryLedger,
+    (message, hold): &(KeyValue, KeyValue),
+    verdict: Verdict,
+) -> SettleOutcome {
+    let settle = Settle {
+        message: message.key.clone(),
+        hold: hold.key.clone(),
+        token: hold.create_revision,
+        verdict,
+    };
     run(ledger, settle)
 }
 
@@ -53,7 +87,11 @@ fn settle(ledger: &mut MemoryLedger, (message, hold): &(KeyValue, KeyValue), ver
 #[track_caller]
 fn taken(outcome: TakeOutcome) -> ((KeyValue, KeyValue), u64) {
     match outcome {
-        TakeOutcome::Taken { message, hold, attempt } => ((message, hold), attempt),
+        TakeOutcome::Taken {
+            message,
+            hold,
+            attempt,
+        } => ((message, hold), attempt),
         other => panic!("{other:?}"),
     }
 }
@@ -74,9 +112,18 @@ fn messages_come_in_the_order_in_which_they_were_sent_and_go_when_they_are_done_
     assert_eq!(take(&mut ledger, existing(1)), EMPTY);
     assert_eq!(take(&mut ledger, Session::New(opening(9))), EMPTY);
     assert_eq!(ledger, before, "an empty queue causes no write");
-    assert_eq!(settle(&mut ledger, &first, Verdict::Done), SettleOutcome::Settled);
-    assert_eq!(settle(&mut ledger, &first, Verdict::Done), SettleOutcome::Lost);
-    assert_eq!(settle(&mut ledger, &second, Verdict::Return { delay: None }), SettleOutcome::Settled);
+    assert_eq!(
+        settle(&mut ledger, &first, Verdict::Done),
+        SettleOutcome::Settled
+    );
+    assert_eq!(
+        settle(&mut ledger, &first, Verdict::Done),
+        SettleOutcome::Lost
+    );
+    assert_eq!(
+        settle(&mut ledger, &second, Verdict::Return { delay: None }),
+        SettleOutcome::Settled
+    );
     let (again, attempt) = taken(take(&mut ledger, existing(1)));
     assert_eq!((again.0.value.as_ref(), attempt), (&b"two"[..], 2));
     settle(&mut ledger, &again, Verdict::Done);
@@ -91,13 +138,19 @@ fn a_message_whose_consumer_died_is_taken_again_and_the_dead_settle_nothing() {
     ledger.revoke(lease(1));
     let (again, attempt) = taken(take(&mut ledger, existing(2)));
     assert_eq!((again.0.value.as_ref(), attempt), (&b"job"[..], 2));
-    assert!(again.1.create_revision > lost.1.create_revision, "the token of a loan rises");
+    assert!(
+        again.1.create_revision > lost.1.create_revision,
+        "the token of a loan rises"
+    );
     let before = ledger.clone();
     for verdict in [Verdict::Done, Verdict::Return { delay: None }] {
         assert_eq!(settle(&mut ledger, &lost, verdict), SettleOutcome::Lost);
     }
     assert_eq!(ledger, before);
-    assert_eq!(take(&mut ledger, existing(1)), TakeOutcome::NoSession(NoSession::Expired));
+    assert_eq!(
+        take(&mut ledger, existing(1)),
+        TakeOutcome::NoSession(NoSession::Expired)
+    );
 }
 
 #[test]
@@ -106,10 +159,17 @@ fn a_loan_may_have_a_lease_of_its_own() {
     send(&mut ledger, "job", None);
     taken(take(&mut ledger, Session::New(opening(7))));
     assert_eq!(take(&mut ledger, Session::New(opening(8))), EMPTY);
-    assert_eq!(ledger.lease_ttl(lease(8)), None, "no lease is granted without a message");
+    assert_eq!(
+        ledger.lease_ttl(lease(8)),
+        None,
+        "no lease is granted without a message"
+    );
     ledger.revoke(lease(7));
     assert_eq!(taken(take(&mut ledger, Session::New(opening(8)))).1, 2);
-    assert_eq!(take(&mut ledger, Session::New(opening(8))), TakeOutcome::NoSession(NoSession::Conflict));
+    assert_eq!(
+        take(&mut ledger, Session::New(opening(8))),
+        TakeOutcome::NoSession(NoSession::Conflict)
+    );
 }
 
 #[test]
@@ -122,9 +182,19 @@ fn a_delayed_message_waits_for_the_end_of_its_lease() {
     ledger.revoke(lease(7));
     assert_eq!(taken(take(&mut ledger, existing(1))).0.0.value, "later");
 
-    settle(&mut ledger, &now, Verdict::Return { delay: Some(opening(8)) });
+    settle(
+        &mut ledger,
+        &now,
+        Verdict::Return {
+            delay: Some(opening(8)),
+        },
+    );
     assert_eq!(take(&mut ledger, existing(1)), EMPTY);
-    assert_eq!(settle(&mut ledger, &now, Verdict::Done), SettleOutcome::Lost, "a delay is no loan");
+    assert_eq!(
+        settle(&mut ledger, &now, Verdict::Done),
+        SettleOutcome::Lost,
+        "a delay is no loan"
+    );
     ledger.revoke(lease(8));
     assert_eq!(taken(take(&mut ledger, existing(1))).1, 2);
 }
@@ -158,7 +228,10 @@ fn many_dead_letters_are_found_a_few_at_a_time() {
         }
     }
     ledger.put_all([(ATTEMPTS.into(), "1".into(), LeaseId::NONE)]);
-    assert_eq!(take(&mut ledger, existing(1)), TakeOutcome::Empty { try_again: true });
+    assert_eq!(
+        take(&mut ledger, existing(1)),
+        TakeOutcome::Empty { try_again: true }
+    );
     assert_eq!(take(&mut ledger, existing(1)), EMPTY);
     assert_eq!(names(&ledger, DEAD).len(), 20);
 }
@@ -174,7 +247,10 @@ fn large_dead_letters_are_moved_one_at_a_time() {
     send(&mut ledger, "good", None);
     ledger.put_all([(ATTEMPTS.into(), "1".into(), LeaseId::NONE)]);
     for moved in 1..=2 {
-        assert_eq!(take(&mut ledger, existing(1)), TakeOutcome::Empty { try_again: true });
+        assert_eq!(
+            take(&mut ledger, existing(1)),
+            TakeOutcome::Empty { try_again: true }
+        );
         assert_eq!(names(&ledger, DEAD).len(), moved);
     }
     let (good, _) = taken(take(&mut ledger, existing(1)));
@@ -184,9 +260,18 @@ fn large_dead_letters_are_moved_one_at_a_time() {
 #[test]
 fn a_message_of_etcds_own_recipe_is_taken_too_unless_its_name_is_too_long() {
     let mut ledger = with_leases(1);
-    let long: Bytes = [MESSAGES.as_bytes(), &vec![b'x'; model::KEY_BYTES_MAX - MESSAGES.len()]].concat().into();
+    let long: Bytes = [
+        MESSAGES.as_bytes(),
+        &vec![b'x'; model::KEY_BYTES_MAX - MESSAGES.len()],
+    ]
+    .concat()
+    .into();
     ledger.put_all([(long, "raw".into(), LeaseId::NONE)]);
-    ledger.put_all([(format!("{MESSAGES}1700000000000000000").into(), "raw".into(), LeaseId::NONE)]);
+    ledger.put_all([(
+        format!("{MESSAGES}1700000000000000000").into(),
+        "raw".into(),
+        LeaseId::NONE,
+    )]);
     let (raw, _) = taken(take(&mut ledger, existing(1)));
     assert_eq!(raw.0.key, format!("{MESSAGES}1700000000000000000"));
     assert_eq!(take(&mut ledger, existing(1)), EMPTY);

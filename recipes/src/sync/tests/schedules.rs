@@ -9,24 +9,69 @@ const MESSAGES: &str = "/ns/queues/jobs/";
 /// Commands with any content.
 pub(super) fn commands() -> impl Strategy<Value = Command> {
     let key = || prop_oneof![bytes(), Just(Bytes::from_static(b"/ns/schedules/a"))];
-    let timetable = ("[a-z]{0,3}", "[a-zü]{0,3}", "[a-z/]{0,3}", option::of(any::<bool>()), any::<u64>()).prop_map(
-        |(cron, time_zone, queue, paused, next_at_ms)| Timetable { cron, time_zone, queue, paused, next_at_ms },
+    let timetable = (
+        "[a-z]{0,3}",
+        "[a-zü]{0,3}",
+        "[a-z/]{0,3}",
+        option::of(any::<bool>()),
+        any::<u64>(),
+    )
+        .prop_map(|(cron, time_zone, queue, paused, next_at_ms)| Timetable {
+            cron,
+            time_zone,
+            queue,
+            paused,
+            next_at_ms,
+        });
+    let set =
+        (key(), option::of(timetable)).prop_map(|(key, timetable)| SetSchedule { key, timetable });
+    let tick = (key(), any::<u64>(), option::of(any::<u64>()), bytes()).prop_map(
+        |(key, due_ms, next_ms, value)| Tick {
+            key,
+            due_ms,
+            next_ms,
+            value,
+        },
     );
-    let set = (key(), option::of(timetable)).prop_map(|(key, timetable)| SetSchedule { key, timetable });
-    let tick = (key(), any::<u64>(), option::of(any::<u64>()), bytes())
-        .prop_map(|(key, due_ms, next_ms, value)| Tick { key, due_ms, next_ms, value });
-    prop_oneof![set.prop_map(Command::SetSchedule), tick.prop_map(Command::Tick)]
+    prop_oneof![
+        set.prop_map(Command::SetSchedule),
+        tick.prop_map(Command::Tick)
+    ]
 }
 
-fn set(ledger: &mut MemoryLedger, cron: &str, paused: Option<bool>, next_at_ms: u64) -> (Schedule, bool) {
-    let (cron, time_zone, queue) = (cron.to_owned(), "UTC".to_owned(), "jobs".to_owned());
-    let timetable = Some(Timetable { cron, time_zone, queue, paused, next_at_ms });
-    let ScheduleOutcome { schedule, is_new } = run(ledger, SetSchedule { key: KEY.into(), timetable });
+fn set(
+    ledger: &mut MemoryLedger,
+    cron: &str,
+    paused: Option<bool>,
+    next_at_ms: u64,
+) -> (Schedule, bool) {
+    let cron = cron.to_owned();
+    let time_zone = "UTC".to_owned();
+    let queue = "jobs".to_owned();
+    let timetable = Some(Timetable {
+        cron,
+        time_zone,
+        queue,
+        paused,
+        next_at_ms,
+    });
+    let ScheduleOutcome { schedule, is_new } = run(
+        ledger,
+        SetSchedule {
+            key: KEY.into(),
+            timetable,
+        },
+    );
     (schedule.expect("it is set"), is_new)
 }
 
 fn tick(ledger: &mut MemoryLedger, due_ms: u64, next_ms: u64) -> Option<Schedule> {
-    let tick = Tick { key: KEY.into(), due_ms, next_ms: Some(next_ms), value: due_ms.to_string().into() };
+    let tick = Tick {
+        key: KEY.into(),
+        due_ms,
+        next_ms: Some(next_ms),
+        value: due_ms.to_string().into(),
+    };
     run(ledger, tick).schedule
 }
 
@@ -34,16 +79,28 @@ fn tick(ledger: &mut MemoryLedger, due_ms: u64, next_ms: u64) -> Option<Schedule
 fn a_time_comes_once_and_only_when_the_last_message_is_done() {
     let mut ledger = MemoryLedger::default();
     assert!(set(&mut ledger, "* * * * *", None, 100).1);
-    assert_eq!(value(&ledger, TIMER).unwrap(), r#"{"until_ms":100,"queue":"jobs"}"#);
+    assert_eq!(
+        value(&ledger, TIMER).unwrap(),
+        r#"{"until_ms":100,"queue":"jobs"}"#
+    );
     let first = tick(&mut ledger, 100, 200).unwrap();
-    assert_eq!((first.next_at_ms, first.last_at_ms, first.skipped), (Some(200), Some(100), 0));
-    assert_eq!(value(&ledger, TIMER).unwrap(), r#"{"until_ms":200,"queue":"jobs"}"#);
+    assert_eq!(
+        (first.next_at_ms, first.last_at_ms, first.skipped),
+        (Some(200), Some(100), 0)
+    );
+    assert_eq!(
+        value(&ledger, TIMER).unwrap(),
+        r#"{"until_ms":200,"queue":"jobs"}"#
+    );
     let before = ledger.clone();
     tick(&mut ledger, 100, 300);
     assert_eq!(ledger, before, "a former leader proposes it again");
 
     let skipped = tick(&mut ledger, 200, 300).unwrap();
-    assert_eq!((skipped.next_at_ms, skipped.last_at_ms, skipped.skipped), (Some(300), Some(100), 1));
+    assert_eq!(
+        (skipped.next_at_ms, skipped.last_at_ms, skipped.skipped),
+        (Some(300), Some(100), 1)
+    );
     assert_eq!(names(&ledger, MESSAGES).len(), 1, "runs do not overlap");
     ledger.delete_range(&KeyRange::prefix(MESSAGES.into()));
     assert_eq!(tick(&mut ledger, 300, 400).unwrap().last_at_ms, Some(300));
@@ -58,14 +115,31 @@ fn the_same_times_stay_and_a_pause_goes_on() {
     let (same, is_new) = set(&mut ledger, "* * * * *", None, 150);
     assert_eq!((same.next_at_ms, is_new), (Some(100), false));
     assert_eq!(ledger, before, "every replica may send it");
-    assert_eq!(set(&mut ledger, "*/2 * * * *", None, 160).0.next_at_ms, Some(160));
+    assert_eq!(
+        set(&mut ledger, "*/2 * * * *", None, 160).0.next_at_ms,
+        Some(160)
+    );
 
-    assert_eq!(set(&mut ledger, "*/2 * * * *", Some(true), 170).0.next_at_ms, None);
+    assert_eq!(
+        set(&mut ledger, "*/2 * * * *", Some(true), 170)
+            .0
+            .next_at_ms,
+        None
+    );
     assert!(set(&mut ledger, "*/2 * * * *", None, 180).0.paused);
     assert_eq!(value(&ledger, TIMER), None);
     tick(&mut ledger, 160, 180);
-    assert_eq!(names(&ledger, MESSAGES).len(), 0, "due times in a pause are skipped");
-    assert_eq!(set(&mut ledger, "*/2 * * * *", Some(false), 190).0.next_at_ms, Some(190));
+    assert_eq!(
+        names(&ledger, MESSAGES).len(),
+        0,
+        "due times in a pause are skipped"
+    );
+    assert_eq!(
+        set(&mut ledger, "*/2 * * * *", Some(false), 190)
+            .0
+            .next_at_ms,
+        Some(190)
+    );
 }
 
 #[test]
@@ -73,14 +147,24 @@ fn a_deleted_schedule_is_never_due() {
     let mut ledger = MemoryLedger::default();
     set(&mut ledger, "* * * * *", None, 100);
     tick(&mut ledger, 100, 200);
-    run(&mut ledger, SetSchedule { key: KEY.into(), timetable: None });
+    run(
+        &mut ledger,
+        SetSchedule {
+            key: KEY.into(),
+            timetable: None,
+        },
+    );
     assert_eq!((value(&ledger, KEY), value(&ledger, TIMER)), (None, None));
     assert_eq!(names(&ledger, MESSAGES).len(), 1, "an open message stays");
 
     set(&mut ledger, "* * * * *", None, 300);
     ledger.delete_range(&KeyRange::Single(KEY.into()));
     assert_eq!(tick(&mut ledger, 300, 400), None);
-    assert_eq!(value(&ledger, TIMER), None, "also when another client deletes the key");
+    assert_eq!(
+        value(&ledger, TIMER),
+        None,
+        "also when another client deletes the key"
+    );
 }
 
 /// The leader may write all keys, and acts here for the client that wrote the schedule.
@@ -88,12 +172,23 @@ fn a_deleted_schedule_is_never_due() {
 fn a_schedule_reaches_only_queues_of_its_namespace() {
     let mut ledger = MemoryLedger::default();
     set(&mut ledger, "* * * * *", None, 100);
-    let bent = value(&ledger, KEY).unwrap().replace("jobs", "../../other/queues/jobs");
+    let bent = value(&ledger, KEY)
+        .unwrap()
+        .replace("jobs", "../../other/queues/jobs");
     ledger.put_all([(KEY.into(), bent.into(), LeaseId::NONE)]);
     assert_eq!(tick(&mut ledger, 100, 200), None);
     assert_eq!(names(&ledger, "/").len(), 1, "the schedule, and no message");
-    for key in ["/ns/schedules/", "/ns/schedules/a/b", "/ns/locks/a", "/schedules/a", "schedules/a"] {
-        let set = SetSchedule { key: key.into(), timetable: None };
+    for key in [
+        "/ns/schedules/",
+        "/ns/schedules/a/b",
+        "/ns/locks/a",
+        "/schedules/a",
+        "schedules/a",
+    ] {
+        let set = SetSchedule {
+            key: key.into(),
+            timetable: None,
+        };
         assert_eq!(set.check(), Err(Invalid::BadName), "{key}");
     }
 }
@@ -106,6 +201,10 @@ fn a_schedule_reaches_only_the_queue_with_which_it_was_set() {
     ledger.put_all([(KEY.into(), bent.into(), LeaseId::NONE)]);
     for _ in 0..2 {
         assert_eq!(tick(&mut ledger, 100, 200), None);
-        assert_eq!(names(&ledger, "/").len(), 1, "the schedule, and neither a timer nor a message");
+        assert_eq!(
+            names(&ledger, "/").len(),
+            1,
+            "the schedule, and neither a timer nor a message"
+        );
     }
 }

@@ -10,8 +10,8 @@ use super::objects::{AuditedAnswer, AuditedRequest, Category, Object, Objects};
 use super::request_origin::Trail;
 use crate::methods::Method;
 
-/// A pending line; empty without an audit log. If it is dropped before its end, the line states that the client did not
-/// wait for the answer.
+/// A pending line; empty without an audit log. If it is dropped before its end, the line states
+/// that the client did not wait for the answer.
 #[derive(Debug)]
 #[must_use = "the line is written with the answer"]
 pub struct Entry(Option<Box<Draft>>);
@@ -72,18 +72,39 @@ fn is_zero(number: &usize) -> bool {
 
 impl Entry {
     /// The line of a call of `method`.
-    pub(crate) fn of_call(trail: Option<Trail>, method: Method, request: &impl AuditedRequest) -> Self {
-        let Some(trail) = trail else { return Self(None) };
+    pub(crate) fn of_call(
+        trail: Option<Trail>,
+        method: Method,
+        request: &impl AuditedRequest,
+    ) -> Self {
+        let Some(trail) = trail else {
+            return Self(None);
+        };
         let mut objects = Objects::default();
         let category = request.describe(&mut objects);
-        Self(Some(Box::new(Draft { trail, action: Action::Call(method), objects, category })))
+        Self(Some(Box::new(Draft {
+            trail,
+            action: Action::Call(method),
+            objects,
+            category,
+        })))
     }
 
     /// The line of a request of the REST API.
-    pub fn of_http(trail: Trail, method: http::Method, path: impl Into<Bytes>, category: Category) -> Self {
+    pub fn of_http(
+        trail: Trail,
+        method: http::Method,
+        path: impl Into<Bytes>,
+        category: Category,
+    ) -> Self {
         let mut objects = Objects::default();
         objects.add::<Bytes>("path", &path.into());
-        Self(Some(Box::new(Draft { trail, action: Action::Http(method), objects, category })))
+        Self(Some(Box::new(Draft {
+            trail,
+            action: Action::Http(method),
+            objects,
+            category,
+        })))
     }
 
     /// Writes the line of a call with one answer, which is `result`.
@@ -166,7 +187,9 @@ impl Outcome {
         let reason = status.message().to_owned();
         match status.code() {
             Code::PermissionDenied | Code::Unauthenticated => Self::Denied(reason),
-            Code::InvalidArgument if says(Rejection::UserNameEmpty) || says(Rejection::AuthFailed) => {
+            Code::InvalidArgument
+                if says(Rejection::UserNameEmpty) || says(Rejection::AuthFailed) =>
+            {
                 Self::Denied(reason)
             }
             _ => Self::Failed(reason),
@@ -181,12 +204,19 @@ mod tests {
     #[test]
     fn a_refusal_for_who_asked_is_told_from_other_failures() {
         let of = |rejection: Rejection| Outcome::of(&crate::error::status(rejection));
-        for rejection in
-            [Rejection::PermissionDenied, Rejection::InvalidAuthToken, Rejection::UserNameEmpty, Rejection::AuthFailed]
-        {
+        for rejection in [
+            Rejection::PermissionDenied,
+            Rejection::InvalidAuthToken,
+            Rejection::UserNameEmpty,
+            Rejection::AuthFailed,
+        ] {
             assert_eq!(of(rejection), Outcome::Denied(rejection.to_string()));
         }
-        for rejection in [Rejection::EmptyKey, Rejection::UserNotFound, Rejection::NoSpace] {
+        for rejection in [
+            Rejection::EmptyKey,
+            Rejection::UserNotFound,
+            Rejection::NoSpace,
+        ] {
             assert_eq!(of(rejection), Outcome::Failed(rejection.to_string()));
         }
     }

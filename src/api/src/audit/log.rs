@@ -1,8 +1,8 @@
 //! The queue of the audit log, and the thread that writes it.
 //!
-//! Guarantees: adding a line never waits for the disk. The memory is bounded. Lost lines are reported in their place:
-//! `{"time":…,"lost":7}`. The lines of a request are written as a whole; after a partial write they start again on a
-//! new line.
+//! Guarantees: adding a line never waits for the disk. The memory is bounded. Lost lines are
+//! reported in their place: `{"time":…,"lost":7}`. The lines of a request are written as a whole;
+//! after a partial write they start again on a new line.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -54,10 +54,14 @@ impl Audit {
     ///
     /// The file cannot be created or written.
     pub fn open(place: AuditPlace, scope: AuditScope) -> io::Result<Self> {
-        Ok(Self { log: Log::open(place)?, scope })
+        Ok(Self {
+            log: Log::open(place)?,
+            scope,
+        })
     }
 
-    /// Opens the file again by its name, after a rotation. If that fails, the log continues in the old file.
+    /// Opens the file again by its name, after a rotation. If that fails, the log continues in the
+    /// old file.
     pub fn reopen(&self) {
         self.log.reopen();
     }
@@ -102,9 +106,21 @@ struct Waiting {
 impl Log {
     pub(super) fn open(place: AuditPlace) -> io::Result<Arc<Self>> {
         let out = open(&place)?;
-        let log = Arc::new(Self { queue: Mutex::default(), changed: Condvar::new(), lost: Counter::default() });
-        let writer = Writer { log: Arc::clone(&log), place, out, missing: 0, is_failing: false };
-        thread::Builder::new().name("audit".to_owned()).spawn(move || writer.run())?;
+        let log = Arc::new(Self {
+            queue: Mutex::default(),
+            changed: Condvar::new(),
+            lost: Counter::default(),
+        });
+        let writer = Writer {
+            log: Arc::clone(&log),
+            place,
+            out,
+            missing: 0,
+            is_failing: false,
+        };
+        thread::Builder::new()
+            .name("audit".to_owned())
+            .spawn(move || writer.run())?;
         Ok(log)
     }
 
@@ -130,7 +146,8 @@ impl Log {
         let mut queue = self.queue.lock();
         queue.is_closed = true;
         self.changed.notify_all();
-        self.changed.wait_while_for(&mut queue, |queue| !queue.has_ended, CLOSING_MAX);
+        self.changed
+            .wait_while_for(&mut queue, |queue| !queue.has_ended, CLOSING_MAX);
     }
 
     pub(super) fn lost(&self) -> Counter {
@@ -140,9 +157,12 @@ impl Log {
     /// Waits for the next lines or a rotation; `None` after the end.
     fn next(&self) -> Option<Waiting> {
         let mut queue = self.queue.lock();
-        self.changed.wait_while(&mut queue, |Queue { waiting, is_closed, .. }| {
-            waiting.lines.is_empty() && !waiting.reopens && !*is_closed
-        });
+        self.changed.wait_while(
+            &mut queue,
+            |Queue {
+                 waiting, is_closed, ..
+             }| { waiting.lines.is_empty() && !waiting.reopens && !*is_closed },
+        );
         let waiting = std::mem::take(&mut queue.waiting);
         (!waiting.lines.is_empty() || waiting.reopens || waiting.lost > 0).then_some(waiting)
     }
@@ -173,14 +193,22 @@ impl Writer {
     fn reopen(&mut self) {
         match open(&self.place) {
             Ok(out) => self.out = out,
-            Err(error) => tracing::error!(%error, "cannot open the audit log again; continuing with the old file"),
+            Err(error) => {
+                tracing::error!(%error, "cannot open the audit log again; continuing with the old file")
+            }
         }
     }
 
     fn write(&mut self, waiting: Waiting) {
-        let Waiting { lines, count, lost, .. } = waiting;
+        let Waiting {
+            lines, count, lost, ..
+        } = waiting;
         self.missing += lost;
-        let mut bytes = if self.is_failing { vec![b'\n'] } else { Vec::new() };
+        let mut bytes = if self.is_failing {
+            vec![b'\n']
+        } else {
+            Vec::new()
+        };
         bytes.extend(lines);
         if self.missing > 0 {
             let _ = writeln!(bytes, r#"{{"time":"{}","lost":{}}}"#, now(), self.missing);
@@ -209,7 +237,11 @@ fn open(place: &AuditPlace) -> io::Result<Box<dyn Write + Send>> {
 /// Opens a file to append lines. Only the operator's user may read it.
 fn append(path: &std::path::Path) -> io::Result<File> {
     use std::os::unix::fs::OpenOptionsExt;
-    OpenOptions::new().create(true).append(true).mode(0o600).open(path)
+    OpenOptions::new()
+        .create(true)
+        .append(true)
+        .mode(0o600)
+        .open(path)
 }
 
 /// The present time in RFC 3339.
@@ -217,7 +249,10 @@ pub(super) fn now() -> String {
     let now = OffsetDateTime::now_utc();
     let (year, month, day) = now.to_calendar_date();
     let (hour, minute, second, milli) = now.to_hms_milli();
-    format!("{year:04}-{:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z", u8::from(month))
+    format!(
+        "{year:04}-{:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z",
+        u8::from(month)
+    )
 }
 
 #[cfg(test)]
@@ -225,7 +260,11 @@ mod tests {
     use super::*;
 
     fn queue() -> Log {
-        Log { queue: Mutex::default(), changed: Condvar::new(), lost: Counter::default() }
+        Log {
+            queue: Mutex::default(),
+            changed: Condvar::new(),
+            lost: Counter::default(),
+        }
     }
 
     /// A writer that succeeds a number of times, and then fails.
@@ -234,7 +273,9 @@ mod tests {
     impl Write for Flaky {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             let (healthy, written) = &mut *self.0.lock();
-            *healthy = healthy.checked_sub(1).ok_or_else(|| io::Error::from(io::ErrorKind::StorageFull))?;
+            *healthy = healthy
+                .checked_sub(1)
+                .ok_or_else(|| io::Error::from(io::ErrorKind::StorageFull))?;
             written.extend_from_slice(bytes);
             Ok(bytes.len())
         }
@@ -252,11 +293,19 @@ mod tests {
         assert_eq!(log.lost().get(), 2);
         let disk = Arc::new(Mutex::new((1, Vec::new())));
         let out = Box::new(Flaky(Arc::clone(&disk)));
-        let mut writer =
-            Writer { log: Arc::clone(&log), place: AuditPlace::Stderr, out, missing: 0, is_failing: false };
+        let mut writer = Writer {
+            log: Arc::clone(&log),
+            place: AuditPlace::Stderr,
+            out,
+            missing: 0,
+            is_failing: false,
+        };
         writer.write(log.next().expect("lines"));
         let written = String::from_utf8(disk.lock().1.split_off(2 * line.len())).expect("text");
-        assert!(written.starts_with("{\"time\":\"") && written.ends_with("\"lost\":2}\n"), "{written}");
+        assert!(
+            written.starts_with("{\"time\":\"") && written.ends_with("\"lost\":2}\n"),
+            "{written}"
+        );
     }
 
     #[test]
@@ -264,8 +313,13 @@ mod tests {
         let log = Arc::new(queue());
         let disk = Arc::new(Mutex::new((0, Vec::new())));
         let out = Box::new(Flaky(Arc::clone(&disk)));
-        let mut writer =
-            Writer { log: Arc::clone(&log), place: AuditPlace::Stderr, out, missing: 0, is_failing: false };
+        let mut writer = Writer {
+            log: Arc::clone(&log),
+            place: AuditPlace::Stderr,
+            out,
+            missing: 0,
+            is_failing: false,
+        };
         for line in ["a\n", "b\n"] {
             log.add(line.as_bytes());
             writer.write(log.next().expect("a line"));
@@ -274,7 +328,10 @@ mod tests {
         log.add(b"c\n");
         writer.write(log.next().expect("a line"));
         let written = String::from_utf8(disk.lock().1.clone()).expect("text");
-        assert!(written.starts_with("\nc\n{\"time\":") && written.ends_with("\"lost\":2}\n"), "{written}");
+        assert!(
+            written.starts_with("\nc\n{\"time\":") && written.ends_with("\"lost\":2}\n"),
+            "{written}"
+        );
         assert_eq!(log.lost().get(), 2);
     }
 

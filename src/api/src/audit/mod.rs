@@ -1,12 +1,13 @@
-//! The audit log: the user, origin, operation and outcome of each request; one JSON object per line, the same for gRPC,
-//! JSON and REST.
+//! The audit log: the user, origin, operation and outcome of each request; one JSON object per
+//! line, the same for gRPC, JSON and REST.
 //!
-//! A request carries a [`Trail`], to which authentication adds the user. The handler begins an [`Entry`], and ends it
-//! with the answer. The log has names and keys, but never values, passwords or tokens. No request waits for the log.
-//! Lines that do not fit into its queue are counted, and the log reports their number (`log.rs`).
+//! A request carries a [`Trail`], to which authentication adds the user. The handler begins an
+//! [`Entry`], and ends it with the answer. The log has names and keys, but never values, passwords
+//! or tokens. No request waits for the log. Lines that do not fit into its queue are counted, and
+//! the log reports their number (`log.rs`).
 //!
-//! Other modules decide about permissions (`node`, `state`). An external tool rotates the files; the log opens them
-//! again on request.
+//! Other modules decide about permissions (`node`, `state`). An external tool rotates the files;
+//! the log opens them again on request.
 
 mod entry;
 mod log;

@@ -1,8 +1,8 @@
-//! The objects that a line of the audit log names: keys, leases, users, locks. Values, passwords and tokens are never
-//! among them.
+//! The objects that a line of the audit log names: keys, leases, users, locks. Values, passwords
+//! and tokens are never among them.
 //!
-//! The table in `methods.rs` has the objects of each gRPC request. This file has the rules that are longer than one
-//! line.
+//! The table in `methods.rs` has the objects of each gRPC request. This file has the rules that are
+//! longer than one line.
 
 use std::fmt::Write;
 
@@ -35,7 +35,8 @@ pub(crate) trait AuditedRequest {
 
 /// The answer to such a request.
 pub(crate) trait AuditedAnswer: Message {
-    /// Returns the store's revision in the header, which identifies a change in the history of a key.
+    /// Returns the store's revision in the header, which identifies a change in the history of a
+    /// key.
     fn revision(&self) -> Option<i64>;
 }
 
@@ -71,19 +72,23 @@ impl Objects {
         self.push("key", || (key.clone(), range_end.clone()));
     }
 
-    /// Adds the keys that a transaction may write in either branch. For a transaction that only reads, adds the keys
-    /// that it reads.
+    /// Adds the keys that a transaction may write in either branch. For a transaction that only
+    /// reads, adds the keys that it reads.
     pub(crate) fn add_txn(&mut self, txn: &pb::TxnRequest) {
         self.add_ops(txn, category_of(txn));
     }
 
     fn add_ops(&mut self, txn: &pb::TxnRequest, category: Category) {
         if category == Category::Read {
-            txn.compare.iter().for_each(|compare| self.add_keys(&compare.key, &compare.range_end));
+            txn.compare
+                .iter()
+                .for_each(|compare| self.add_keys(&compare.key, &compare.range_end));
         }
         for op in ops(txn) {
             match op {
-                Op::RequestRange(range) if category == Category::Read => self.add_keys(&range.key, &range.range_end),
+                Op::RequestRange(range) if category == Category::Read => {
+                    self.add_keys(&range.key, &range.range_end)
+                }
                 Op::RequestRange(_) => {}
                 Op::RequestPut(put) => self.add("key", &put.key),
                 Op::RequestDeleteRange(delete) => self.add_keys(&delete.key, &delete.range_end),
@@ -99,7 +104,9 @@ impl Objects {
 
     /// Adds the key of a candidate.
     pub(crate) fn add_leader(&mut self, leader: Option<&election::LeaderKey>) {
-        leader.into_iter().for_each(|leader| self.add("key", &leader.key));
+        leader
+            .into_iter()
+            .for_each(|leader| self.add("key", &leader.key));
     }
 
     fn push(&mut self, kind: &'static str, name: impl FnOnce() -> (Bytes, Bytes)) {
@@ -108,7 +115,11 @@ impl Objects {
             return;
         }
         let (name, range_end) = name();
-        self.named.push(Object { kind, name, range_end });
+        self.named.push(Object {
+            kind,
+            name,
+            range_end,
+        });
     }
 }
 
@@ -119,11 +130,18 @@ pub(crate) fn category_of(txn: &pb::TxnRequest) -> Category {
         Op::RequestPut(_) | Op::RequestDeleteRange(_) => true,
         Op::RequestTxn(nested) => category_of(nested) == Category::Change,
     };
-    if ops(txn).any(writes) { Category::Change } else { Category::Read }
+    if ops(txn).any(writes) {
+        Category::Change
+    } else {
+        Category::Read
+    }
 }
 
 fn ops(txn: &pb::TxnRequest) -> impl Iterator<Item = &Op> {
-    txn.success.iter().chain(&txn.failure).filter_map(|op| op.request.as_ref())
+    txn.success
+        .iter()
+        .chain(&txn.failure)
+        .filter_map(|op| op.request.as_ref())
 }
 
 impl Serialize for Object {
@@ -137,7 +155,8 @@ impl Serialize for Object {
     }
 }
 
-/// Converts a name to readable text: bytes that are not UTF-8 become `\xff`, and long names are cut.
+/// Converts a name to readable text: bytes that are not UTF-8 become `\xff`, and long names are
+/// cut.
 fn shown(name: &[u8]) -> String {
     let cut = &name[..name.len().min(NAME_BYTES_MAX)];
     let mut text = String::new();

@@ -28,8 +28,16 @@ pub(super) struct Origin {
 impl Trail {
     /// The trail of a request from `address`.
     pub(crate) fn new(audit: Audit, address: SocketAddr, certificate: Option<String>) -> Self {
-        let origin = Origin { audit, address, certificate, user: OnceLock::new() };
-        Self { origin: Arc::new(origin), is_translated: false }
+        let origin = Origin {
+            audit,
+            address,
+            certificate,
+            user: OnceLock::new(),
+        };
+        Self {
+            origin: Arc::new(origin),
+            is_translated: false,
+        }
     }
 
     /// The trail of the request with these extensions.

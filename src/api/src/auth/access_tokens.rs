@@ -31,7 +31,10 @@ impl AccessTokens {
     /// # Errors
     ///
     /// The reason why the token is not accepted.
-    pub(crate) async fn token_grant(&self, token: &str) -> Option<Result<Arc<TokenGrant>, Refusal>> {
+    pub(crate) async fn token_grant(
+        &self,
+        token: &str,
+    ) -> Option<Result<Arc<TokenGrant>, Refusal>> {
         let token_grant = self.0.accept(token).await;
         if let Some(Err(refusal)) = &token_grant {
             tracing::debug!(reason = %refusal, "refused an access token");

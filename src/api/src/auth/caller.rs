@@ -8,7 +8,8 @@ use crate::connection::account::{Account, AddressMemory};
 use crate::connection::activity::Activity;
 use crate::connection::admission::Allowance;
 
-/// The verified certificate of a client. It is in the extensions of each of its requests, for gRPC and HTTP.
+/// The verified certificate of a client. It is in the extensions of each of its requests, for gRPC
+/// and HTTP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientCertificate {
     /// The common name of its subject.
@@ -36,12 +37,21 @@ pub(crate) struct Caller {
 impl Caller {
     /// The same for a client that connected by TLS. Its certificate can name a `user`.
     pub(crate) fn over_tls(self, user: Option<String>) -> Self {
-        Self { secured: Some(Secured), certificate: user.map(|common_name| ClientCertificate { common_name }), ..self }
+        Self {
+            secured: Some(Secured),
+            certificate: user.map(|common_name| ClientCertificate { common_name }),
+            ..self
+        }
     }
 
-    /// Adds the properties to a request. Does nothing for a plain connection. `has_to_be_known`: whether authentication
-    /// is on.
-    pub(crate) fn mark<B>(&self, request: &mut http::Request<B>, has_to_be_known: bool, account: &Account) {
+    /// Adds the properties to a request. Does nothing for a plain connection. `has_to_be_known`:
+    /// whether authentication is on.
+    pub(crate) fn mark<B>(
+        &self,
+        request: &mut http::Request<B>,
+        has_to_be_known: bool,
+        account: &Account,
+    ) {
         if has_to_be_known {
             request.extensions_mut().insert(self.activity.clone());
         } else if !self.activity.is_known() {
@@ -51,8 +61,9 @@ impl Caller {
             request.extensions_mut().insert(LoginFrom(address));
         }
         // The paths of watches and observations in gRPC and JSON.
-        let follows_changes =
-            ["/Watch", "/watch", "/Observe", "/observe"].iter().any(|end| request.uri().path().ends_with(end));
+        let follows_changes = ["/Watch", "/watch", "/Observe", "/observe"]
+            .iter()
+            .any(|end| request.uri().path().ends_with(end));
         let extensions = request.extensions_mut();
         if follows_changes || account.began_anonymous() {
             extensions.insert(account.clone());
@@ -67,7 +78,10 @@ impl Caller {
             extensions.insert(allowance.clone());
         }
         if let Some((audit, address)) = &self.audit {
-            let certificate = self.certificate.as_ref().map(|certificate| certificate.common_name.clone());
+            let certificate = self
+                .certificate
+                .as_ref()
+                .map(|certificate| certificate.common_name.clone());
             extensions.insert(Trail::new(audit.clone(), *address, certificate));
         }
     }

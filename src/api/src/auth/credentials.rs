@@ -1,8 +1,8 @@
 //! The credentials of a request, in etcd's order: a token, then the certificate of the connection.
 //!
-//! gRPC has the token in the metadata `token` or `authorization`, and HTTP in the header `Authorization`. As in etcd,
-//! the certificate does not count for requests through the JSON gateway, because it may belong to a proxy. External
-//! issuers can issue tokens too.
+//! gRPC has the token in the metadata `token` or `authorization`, and HTTP in the header
+//! `Authorization`. As in etcd, the certificate does not count for requests through the JSON
+//! gateway, because it may belong to a proxy. External issuers can issue tokens too.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -47,35 +47,55 @@ pub struct Credentials {
 impl Credentials {
     /// Reads the credentials of a gRPC call.
     pub(crate) fn of_call(metadata: &MetadataMap, extensions: &Extensions) -> Self {
-        let text = |value: &MetadataValue<Ascii>| String::from_utf8_lossy(value.as_bytes()).into_owned();
-        let token = metadata.get(TOKEN).or_else(|| metadata.get(TOKEN_OF_PROXIES)).map(text);
-        let certificate = extensions.get::<ClientCertificate>().filter(|_| !metadata.contains_key(OF_GATEWAY));
+        let text =
+            |value: &MetadataValue<Ascii>| String::from_utf8_lossy(value.as_bytes()).into_owned();
+        let token = metadata
+            .get(TOKEN)
+            .or_else(|| metadata.get(TOKEN_OF_PROXIES))
+            .map(text);
+        let certificate = extensions
+            .get::<ClientCertificate>()
+            .filter(|_| !metadata.contains_key(OF_GATEWAY));
         Self::new(token, certificate, extensions.get(), extensions.get())
     }
 
     /// Reads the credentials of an HTTP request.
     #[must_use]
     pub fn of_http(headers: &HeaderMap, extensions: &http::Extensions) -> Self {
-        let token = headers.get(AUTHORIZATION).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-        Self::new(token, extensions.get::<ClientCertificate>(), extensions.get(), extensions.get())
+        let token = headers
+            .get(AUTHORIZATION)
+            .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        Self::new(
+            token,
+            extensions.get::<ClientCertificate>(),
+            extensions.get(),
+            extensions.get(),
+        )
     }
 
-    /// Reads the JSON Web Token in the head of a request of any API. Returns `None` if the request has none.
+    /// Reads the JSON Web Token in the head of a request of any API. Returns `None` if the request
+    /// has none.
     pub(crate) fn of_signed_token(headers: &HeaderMap) -> Option<Self> {
         let token = token_in(headers).filter(|token| token.matches('.').count() == 2)?;
         Some(Self::new(Some(token.into_owned()), None, None, None))
     }
 
-    /// Checks the credentials, and returns the [name](Identity::client) of their user. It chooses the account of the request, and grants nothing.
-    pub(crate) async fn checked_user(&self, handle: &Handle, access_tokens: Option<&AccessTokens>) -> Option<String> {
+    /// Checks the credentials, and returns the [name](Identity::client) of their user. It chooses
+    /// the account of the request, and grants nothing.
+    pub(crate) async fn checked_user(
+        &self,
+        handle: &Handle,
+        access_tokens: Option<&AccessTokens>,
+    ) -> Option<String> {
         match self.token_grant(handle, access_tokens).await {
             Some(token_grant) => Some(token_grant.ok()?.identity.client().into_owned()),
             None => Some(self.identify(handle).await.ok()?.client().into_owned()),
         }
     }
 
-    /// The [name](Identity::client) of the user whom the head of a request of any API names, if this member can tell the user without
-    /// a check of a signature and without waiting. It chooses the account of the request, and grants nothing.
+    /// The [name](Identity::client) of the user whom the head of a request of any API names, if
+    /// this member can tell the user without a check of a signature and without waiting. It chooses
+    /// the account of the request, and grants nothing.
     pub(crate) fn cached_user(
         headers: &HeaderMap,
         certificate: Option<&ClientCertificate>,
@@ -84,8 +104,13 @@ impl Credentials {
     ) -> Option<String> {
         match token_in(headers) {
             Some(token) => user_of_cached(bare(&token), handle, access_tokens),
-            None => certificate
-                .map(|certificate| handle.auth().identify_certificate(&certificate.common_name).client().into_owned()),
+            None => certificate.map(|certificate| {
+                handle
+                    .auth()
+                    .identify_certificate(&certificate.common_name)
+                    .client()
+                    .into_owned()
+            }),
         }
     }
 
@@ -100,11 +125,16 @@ impl Credentials {
             token
         });
         let common_name = certificate.map(|certificate| certificate.common_name.clone());
-        Self { token, common_name, activity: activity.cloned(), account: account.cloned() }
+        Self {
+            token,
+            common_name,
+            activity: activity.cloned(),
+            account: account.cloned(),
+        }
     }
 
-    /// The permissions, if the credentials are an access token of an external issuer. `None` while authentication is
-    /// off.
+    /// The permissions, if the credentials are an access token of an external issuer. `None` while
+    /// authentication is off.
     ///
     /// # Errors
     ///
@@ -114,8 +144,11 @@ impl Credentials {
         handle: &Handle,
         access_tokens: Option<&AccessTokens>,
     ) -> Option<Result<Arc<TokenGrant>, Refusal>> {
-        let (access_tokens, token) = access_tokens.zip(self.token.as_deref()).filter(|_| handle.auth().is_enabled())?;
-        self.turn_for_token(|| user_of_cached(token, handle, Some(access_tokens)).is_some()).await;
+        let (access_tokens, token) = access_tokens
+            .zip(self.token.as_deref())
+            .filter(|_| handle.auth().is_enabled())?;
+        self.turn_for_token(|| user_of_cached(token, handle, Some(access_tokens)).is_some())
+            .await;
         let token_grant = access_tokens.token_grant(token).await?;
         self.note_token(token_grant.is_err());
         if let Ok(token_grant) = &token_grant {
@@ -124,8 +157,8 @@ impl Credentials {
         Some(token_grant)
     }
 
-    /// Identifies the caller by a token or certificate of the cluster. The identity is empty without credentials, or
-    /// while authentication is off.
+    /// Identifies the caller by a token or certificate of the cluster. The identity is empty
+    /// without credentials, or while authentication is off.
     ///
     /// # Errors
     ///
@@ -135,7 +168,8 @@ impl Credentials {
             (None, Some(common_name)) => handle.auth().identify_certificate(common_name),
             (None, None) => Identity::default(),
             (Some(token), _) => {
-                self.turn_for_token(|| user_of_cached(token, handle, None).is_some()).await;
+                self.turn_for_token(|| user_of_cached(token, handle, None).is_some())
+                    .await;
                 let identity = handle.auth().identify(Some(token.as_str())).await;
                 self.note_token(identity.is_err());
                 identity?
@@ -159,7 +193,8 @@ impl Credentials {
         }
     }
 
-    /// Records that the client of the connection is authenticated, and that the request is of this user.
+    /// Records that the client of the connection is authenticated, and that the request is of this
+    /// user.
     fn note_known(&self, identity: &Identity) {
         let client = identity.client();
         if let Some(activity) = &self.activity {
@@ -173,7 +208,12 @@ impl Credentials {
 
 /// The token in the head of a request of any API.
 fn token_in(headers: &HeaderMap) -> Option<Cow<'_, str>> {
-    Some(String::from_utf8_lossy(headers.get(TOKEN).or_else(|| headers.get(AUTHORIZATION))?.as_bytes()))
+    Some(String::from_utf8_lossy(
+        headers
+            .get(TOKEN)
+            .or_else(|| headers.get(AUTHORIZATION))?
+            .as_bytes(),
+    ))
 }
 
 /// A token without its scheme.
@@ -185,8 +225,15 @@ fn bare(token: &str) -> &str {
 }
 
 /// The user or subject of a token that this member already knows.
-fn user_of_cached(token: &str, handle: &Handle, access_tokens: Option<&AccessTokens>) -> Option<String> {
-    let of_user = handle.auth().cached_user(token).map(|identity| identity.client().into_owned());
+fn user_of_cached(
+    token: &str,
+    handle: &Handle,
+    access_tokens: Option<&AccessTokens>,
+) -> Option<String> {
+    let of_user = handle
+        .auth()
+        .cached_user(token)
+        .map(|identity| identity.client().into_owned());
     of_user.or_else(|| Some(access_tokens?.cached(token)?.identity.client().into_owned()))
 }
 
@@ -198,7 +245,9 @@ mod tests {
 
     fn certificate() -> http::Extensions {
         let mut extensions = http::Extensions::new();
-        extensions.insert(ClientCertificate { common_name: "cn".to_owned() });
+        extensions.insert(ClientCertificate {
+            common_name: "cn".to_owned(),
+        });
         extensions
     }
 
@@ -206,9 +255,15 @@ mod tests {
     type Found = (Option<String>, Option<String>);
 
     fn of_call(headers: &[(&'static str, &'static str)]) -> Found {
-        let headers =
-            headers.iter().map(|(name, value)| (http::HeaderName::from_static(name), HeaderValue::from_static(value)));
-        let request = http::Request::builder().extension(ClientCertificate { common_name: "cn".to_owned() });
+        let headers = headers.iter().map(|(name, value)| {
+            (
+                http::HeaderName::from_static(name),
+                HeaderValue::from_static(value),
+            )
+        });
+        let request = http::Request::builder().extension(ClientCertificate {
+            common_name: "cn".to_owned(),
+        });
         let mut request = request.body(()).expect("a request");
         request.headers_mut().extend(headers);
         let (metadata, extensions, ()) = tonic::Request::from_http(request).into_parts();
@@ -238,7 +293,10 @@ mod tests {
         assert_eq!(of_call(&[]), expected(None));
         let mut headers = HeaderMap::new();
         headers.insert(AUTHORIZATION, HeaderValue::from_static("Bearer t"));
-        assert_eq!(found(Credentials::of_http(&headers, &certificate())), expected(Some("t")));
+        assert_eq!(
+            found(Credentials::of_http(&headers, &certificate())),
+            expected(Some("t"))
+        );
     }
 
     #[test]

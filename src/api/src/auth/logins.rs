@@ -1,11 +1,13 @@
 //! The order of password checks. A check is slow by design, and the queues for it are bounded.
 //!
-//! Each address has a few places in the queues, and its other logins wait for these: many clients can share an address.
-//! A probable guess waits behind other logins. That is a login of a user who has failed several times recently, or from
-//! an address that has failed, unless the user has logged in from that address before. So guesses from many addresses
-//! delay only each other. An address that has failed has only one guess in the queue, so such addresses take turns.
+//! Each address has a few places in the queues, and its other logins wait for these: many clients
+//! can share an address. A probable guess waits behind other logins. That is a login of a user who
+//! has failed several times recently, or from an address that has failed, unless the user has
+//! logged in from that address before. So guesses from many addresses delay only each other. An
+//! address that has failed has only one guess in the queue, so such addresses take turns.
 //!
-//! Each user has a few places in the first queue, so a user with many addresses cannot fill it with correct passwords.
+//! Each user has a few places in the first queue, so a user with many addresses cannot fill it with
+//! correct passwords.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -21,10 +23,12 @@ use tokio::time::Instant;
 
 use crate::connection::admission::network;
 
-/// Maximum number of passwords of one address that are queued or being checked. One user has as many in the first queue.
+/// Maximum number of passwords of one address that are queued or being checked. One user has as
+/// many in the first queue.
 const LOGINS_MAX: usize = 16;
 
-/// Number of logins of one user that may fail, or be in progress, before further ones count as guesses. People mistype.
+/// Number of logins of one user that may fail, or be in progress, before further ones count as
+/// guesses. People mistype.
 const FAILURES_OF_USER_MAX: u32 = 4;
 
 /// Time for which a failure counts.
@@ -69,7 +73,8 @@ struct State {
 #[derive(Debug, Default)]
 struct Failures(HashMap<u64, (u32, Instant)>);
 
-/// A login in progress. When it is dropped, it counts as failed unless [`Self::succeed`] was called.
+/// A login in progress. When it is dropped, it counts as failed unless [`Self::succeed`] was
+/// called.
 #[derive(Debug)]
 pub(crate) struct Login {
     all: Logins,
@@ -83,32 +88,57 @@ pub(crate) struct Login {
     has_succeeded: bool,
 }
 
-/// Whether a request to `path` may be a login, over gRPC or JSON. The gateway decodes paths before it matches them.
+/// Whether a request to `path` may be a login, over gRPC or JSON. The gateway decodes paths before
+/// it matches them.
 pub(crate) fn is_login(path: &str) -> bool {
-    let is_json = || percent_decode_str(path).decode_utf8().is_ok_and(|path| path.ends_with("/authenticate"));
+    let is_json = || {
+        percent_decode_str(path)
+            .decode_utf8()
+            .is_ok_and(|path| path.ends_with("/authenticate"))
+    };
     path.ends_with("/Authenticate") || is_json()
 }
 
 impl Default for Logins {
     fn default() -> Self {
-        let (places, turns) = (KeyedSemaphore::new(LOGINS_MAX), KeyedSemaphore::new(1));
-        Self(Arc::new(Shared { places, turns, user_places: KeyedSemaphore::new(LOGINS_MAX), state: Mutex::default() }))
+        let places = KeyedSemaphore::new(LOGINS_MAX);
+        let turns = KeyedSemaphore::new(1);
+        Self(Arc::new(Shared {
+            places,
+            turns,
+            user_places: KeyedSemaphore::new(LOGINS_MAX),
+            state: Mutex::default(),
+        }))
     }
 }
 
 impl Logins {
-    /// Begins a login of `user`. Waits until its address has a free place. If its address has failed, a probable guess
-    /// also waits for the earlier guesses of that address. Other logins wait until their user has a free place.
+    /// Begins a login of `user`. Waits until its address has a free place. If its address has
+    /// failed, a probable guess also waits for the earlier guesses of that address. Other logins
+    /// wait until their user has a free place.
     pub(crate) async fn begin(&self, LoginFrom(address): LoginFrom, user: &str) -> Login {
         let key = network(address).to_string().into_bytes();
-        let place = self.0.places.of(&key).acquire_owned().await.expect("the semaphore is never closed");
+        let place = self
+            .0
+            .places
+            .of(&key)
+            .acquire_owned()
+            .await
+            .expect("the semaphore is never closed");
         let mut login = self.count(address, user, place);
         let turns = match login.priority {
             LoginPriority::High => self.0.user_places.of(login.user.to_string().as_bytes()),
-            LoginPriority::Low if self.0.state.lock().failed.count(login.address) > 0 => self.0.turns.of(&key),
+            LoginPriority::Low if self.0.state.lock().failed.count(login.address) > 0 => {
+                self.0.turns.of(&key)
+            }
             LoginPriority::Low => return login,
         };
-        login.turn = Some(turns.acquire_owned().await.expect("the semaphore is never closed"));
+        login.turn = Some(
+            turns
+                .acquire_owned()
+                .await
+                .expect("the semaphore is never closed"),
+        );
         login
     }
 
@@ -117,13 +147,31 @@ impl Logins {
         let network = network(address);
         let mut state = self.0.state.lock();
         let hasher = &state.hasher;
-        let (user, address, both) = (hasher.hash_one(user), hasher.hash_one(network), hasher.hash_one((user, network)));
-        let is_guess = state.users.count(user) >= FAILURES_OF_USER_MAX || state.addresses.count(address) > 0;
+        let (user, address, both) = (
+            hasher.hash_one(user),
+            hasher.hash_one(network),
+            hasher.hash_one((user, network)),
+        );
+        let is_guess =
+            state.users.count(user) >= FAILURES_OF_USER_MAX || state.addresses.count(address) > 0;
         let goes_last = is_guess && !state.good.contains(&both);
         state.users.add(user);
         state.addresses.add(address);
-        let priority = if goes_last { LoginPriority::Low } else { LoginPriority::High };
-        Login { all: self.clone(), _place: place, turn: None, priority, user, address, both, has_succeeded: false }
+        let priority = if goes_last {
+            LoginPriority::Low
+        } else {
+            LoginPriority::High
+        };
+        Login {
+            all: self.clone(),
+            _place: place,
+            turn: None,
+            priority,
+            user,
+            address,
+            both,
+            has_succeeded: false,
+        }
     }
 }
 
@@ -157,13 +205,17 @@ impl Drop for Login {
 
 impl Failures {
     fn count(&self, who: u64) -> u32 {
-        let counted = self.0.get(&who).filter(|(_, last)| last.elapsed() < REMEMBERED_FOR);
+        let counted = self
+            .0
+            .get(&who)
+            .filter(|(_, last)| last.elapsed() < REMEMBERED_FOR);
         counted.map_or(0, |(count, _)| *count)
     }
 
     fn add(&mut self, who: u64) {
         if self.0.len() >= REMEMBERED_MAX {
-            self.0.retain(|_, (_, last)| last.elapsed() < REMEMBERED_FOR);
+            self.0
+                .retain(|_, (_, last)| last.elapsed() < REMEMBERED_FOR);
         }
         if self.0.len() >= REMEMBERED_MAX {
             self.0.clear();
@@ -200,9 +252,13 @@ mod tests {
         begin("10.0.0.1").expect("a first login").succeed();
         let mut first: Vec<Login> = std::iter::from_fn(|| begin("10.0.0.1")).collect();
         assert_eq!(first.len(), LOGINS_MAX);
-        begin("10.0.0.2").expect("a place for another client").succeed();
+        begin("10.0.0.2")
+            .expect("a place for another client")
+            .succeed();
         first.pop().expect("a login").succeed();
-        begin("10.0.0.1").expect("the place of the first one").succeed();
+        begin("10.0.0.1")
+            .expect("the place of the first one")
+            .succeed();
         first.into_iter().for_each(Login::succeed);
         let state = logins.0.state.lock();
         assert!(state.users.0.is_empty() && state.addresses.0.is_empty());
@@ -214,17 +270,47 @@ mod tests {
         let begin = async |address: &str, user: &str| logins.begin(from(address), user).await;
         begin("10.0.0.1", "alice").await.succeed();
         for guesser in 0..200 {
-            let priority = begin(&format!("10.0.1.{guesser}"), "alice").await.priority();
+            let priority = begin(&format!("10.0.1.{guesser}"), "alice")
+                .await
+                .priority();
             let is_first = guesser < FAILURES_OF_USER_MAX;
-            assert_eq!(priority, if is_first { LoginPriority::High } else { LoginPriority::Low }, "{guesser}");
+            assert_eq!(
+                priority,
+                if is_first {
+                    LoginPriority::High
+                } else {
+                    LoginPriority::Low
+                },
+                "{guesser}"
+            );
         }
         let priority = async |address: &str, user: &str| begin(address, user).await.priority();
-        assert_eq!(priority("10.0.0.1", "alice").await, LoginPriority::High, "she has logged in from there before");
-        assert_eq!(priority("10.0.0.1", "alice").await, LoginPriority::Low, "and has failed since");
-        assert_eq!(priority("10.0.0.2", "bob").await, LoginPriority::High, "his password has not been guessed at");
-        assert_eq!(priority("10.0.1.1", "carol").await, LoginPriority::Low, "the guesser tries another name");
+        assert_eq!(
+            priority("10.0.0.1", "alice").await,
+            LoginPriority::High,
+            "she has logged in from there before"
+        );
+        assert_eq!(
+            priority("10.0.0.1", "alice").await,
+            LoginPriority::Low,
+            "and has failed since"
+        );
+        assert_eq!(
+            priority("10.0.0.2", "bob").await,
+            LoginPriority::High,
+            "his password has not been guessed at"
+        );
+        assert_eq!(
+            priority("10.0.1.1", "carol").await,
+            LoginPriority::Low,
+            "the guesser tries another name"
+        );
         tokio::time::advance(REMEMBERED_FOR).await;
-        assert_eq!(priority("10.0.1.1", "alice").await, LoginPriority::High, "that was long ago");
+        assert_eq!(
+            priority("10.0.1.1", "alice").await,
+            LoginPriority::High,
+            "that was long ago"
+        );
     }
 
     #[tokio::test]
@@ -235,8 +321,16 @@ mod tests {
             drop(begin("10.0.0.1"));
         }
         let guess = begin("10.0.0.1").expect("the turn of the address");
-        assert!(begin("10.0.0.1").is_none(), "the next guess waits outside the queue");
-        assert_eq!(begin("10.0.0.2").expect("the turn of another address").priority(), LoginPriority::Low);
+        assert!(
+            begin("10.0.0.1").is_none(),
+            "the next guess waits outside the queue"
+        );
+        assert_eq!(
+            begin("10.0.0.2")
+                .expect("the turn of another address")
+                .priority(),
+            LoginPriority::Low
+        );
         drop(guess);
         assert!(begin("10.0.0.1").is_some());
     }
@@ -244,20 +338,33 @@ mod tests {
     #[tokio::test]
     async fn first_logins_of_an_address_without_failures_run_together() {
         let logins = Logins::default();
-        let begin = |user: usize| logins.begin(from("10.0.0.1"), &user.to_string()).now_or_never();
+        let begin = |user: usize| {
+            logins
+                .begin(from("10.0.0.1"), &user.to_string())
+                .now_or_never()
+        };
         assert_eq!((0..).map_while(begin).collect::<Vec<_>>().len(), LOGINS_MAX);
     }
 
     #[tokio::test]
     async fn correct_passwords_of_one_user_from_many_addresses_leave_room_for_others() {
         let logins = Logins::default();
-        let begin = |host: usize, user| logins.begin(from(&format!("10.0.0.{host}")), user).now_or_never();
+        let begin = |host: usize, user| {
+            logins
+                .begin(from(&format!("10.0.0.{host}")), user)
+                .now_or_never()
+        };
         for host in 0..40 {
             begin(host, "alice").expect("a first login").succeed();
         }
         let flood: Vec<Login> = (0..40).map_while(|host| begin(host, "alice")).collect();
         assert_eq!(flood.len(), LOGINS_MAX);
-        assert_eq!(begin(99, "bob").expect("a place for another user").priority(), LoginPriority::High);
+        assert_eq!(
+            begin(99, "bob")
+                .expect("a place for another user")
+                .priority(),
+            LoginPriority::High
+        );
     }
 
     #[test]

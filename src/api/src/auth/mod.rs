@@ -1,5 +1,5 @@
-//! Authentication of clients for all APIs: certificates, tokens of users, access tokens of external issuers, and
-//! logins; and the permissions of operations.
+//! Authentication of clients for all APIs: certificates, tokens of users, access tokens of external
+//! issuers, and logins; and the permissions of operations.
 
 mod access_tokens;
 pub(crate) mod caller;

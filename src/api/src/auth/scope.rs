@@ -1,4 +1,5 @@
-//! Scopes of access tokens. A scope has a kind of resource and a verb; it gives rights on key ranges.
+//! Scopes of access tokens. A scope has a kind of resource and a verb; it gives rights on key
+//! ranges.
 //!
 //! ```text
 //! locks, elections, sync    read | acquire | admin          sync: all other coordination recipes
@@ -7,8 +8,8 @@
 //! cluster                   admin                           everything; with places, everything in them
 //! ```
 //!
-//! Every verb includes `read`. `acquire` is for the caller's own sessions. `admin` also allows access with etcd's
-//! clients and, except for `config`, changes to sessions of others.
+//! Every verb includes `read`. `acquire` is for the caller's own sessions. `admin` also allows
+//! access with etcd's clients and, except for `config`, changes to sessions of others.
 
 use bytes::Bytes;
 use model::{Right, RightSet};
@@ -38,7 +39,13 @@ const ADMINISTER: RightSet = RightSet::of(&[Right::Read, Right::TakePart, Right:
 const FOLLOW: RightSet = RightSet::of(&[Right::Read, Right::Acknowledge]);
 const EDIT: RightSet = RightSet::of(&[Right::Read, Right::Acknowledge, Right::Edit]);
 const PUBLISH: RightSet = RightSet::of(&[Right::Read, Right::Acknowledge, Right::Publish]);
-const CONFIGURE: RightSet = RightSet::of(&[Right::Read, Right::Acknowledge, Right::Edit, Right::Publish, Right::Write]);
+const CONFIGURE: RightSet = RightSet::of(&[
+    Right::Read,
+    Right::Acknowledge,
+    Right::Edit,
+    Right::Publish,
+    Right::Write,
+]);
 const CHANGE: RightSet = RightSet::of(&[Right::Read, Right::Write]);
 
 /// All rights.
@@ -48,7 +55,13 @@ pub(crate) const EVERY_RIGHT: RightSet = ADMINISTER.and(CONFIGURE);
 pub(crate) const EVERYTHING: &str = "cluster:admin";
 
 impl ScopeKind {
-    pub(crate) const ALL: [Self; 5] = [Self::Locks, Self::Elections, Self::Sync, Self::Config, Self::Kv];
+    pub(crate) const ALL: [Self; 5] = [
+        Self::Locks,
+        Self::Elections,
+        Self::Sync,
+        Self::Config,
+        Self::Kv,
+    ];
 
     /// The name of the kind in scopes.
     #[must_use]
@@ -62,7 +75,8 @@ impl ScopeKind {
         }
     }
 
-    /// The verb of the scope that an operation for `callers` needs; `None` if it needs no scope of a kind.
+    /// The verb of the scope that an operation for `callers` needs; `None` if it needs no scope of
+    /// a kind.
     #[must_use]
     pub const fn verb(self, callers: Callers) -> Option<&'static str> {
         Some(match (callers, self) {
@@ -93,11 +107,13 @@ impl ScopeKind {
 
     /// The rights of scopes (`kind:verb`) for this kind. Ignores the scopes of other services.
     pub(crate) fn rights_of(self, scopes: &[String]) -> RightSet {
-        let rights = scopes.iter().filter_map(|scope| match scope.strip_prefix(self.name()) {
-            Some(verb) => self.rights(verb.strip_prefix(':')?),
-            None if scope == EVERYTHING => self.rights("admin").or(self.rights("write")),
-            None => None,
-        });
+        let rights = scopes
+            .iter()
+            .filter_map(|scope| match scope.strip_prefix(self.name()) {
+                Some(verb) => self.rights(verb.strip_prefix(':')?),
+                None if scope == EVERYTHING => self.rights("admin").or(self.rights("write")),
+                None => None,
+            });
         rights.fold(RightSet::default(), RightSet::and)
     }
 
@@ -116,13 +132,19 @@ impl ScopeKind {
         let folders: Vec<&str> = match self {
             Self::Config => vec!["config"],
             Self::Kv => vec!["kv"],
-            _ => {
-                ResourceKind::ALL.into_iter().filter(|kind| Self::of(*kind) == self).map(ResourceKind::folder).collect()
-            }
+            _ => ResourceKind::ALL
+                .into_iter()
+                .filter(|kind| Self::of(*kind) == self)
+                .map(ResourceKind::folder)
+                .collect(),
         };
         let ns = namespace.as_str();
         // Keys are not escaped; other names are.
-        let escaped = if self == Self::Kv { name.to_owned() } else { escape(name) };
+        let escaped = if self == Self::Kv {
+            name.to_owned()
+        } else {
+            escape(name)
+        };
         let mut keys = Vec::new();
         if namespace.is_verbatim() && self != Self::Config {
             keys.push(name.to_owned());

@@ -1,13 +1,13 @@
-//! The permissions of an access token. Its scopes limit the operations, and its places limit the resources; both have
-//! to allow a request.
+//! The permissions of an access token. Its scopes limit the operations, and its places limit the
+//! resources; both have to allow a request.
 //!
 //! ```text
 //! scope   "locks:acquire config:read"
 //! coord   [{"ns": "payments", "kinds": ["locks"], "prefix": "orders.", "verbs": ["acquire"]}]
 //! ```
 //!
-//! A token is compiled once to rights on key ranges, which travel with each of its commands. The store checks them, so
-//! gRPC, JSON and REST all allow the same.
+//! A token is compiled once to rights on key ranges, which travel with each of its commands. The
+//! store checks them, so gRPC, JSON and REST all allow the same.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,11 +43,24 @@ impl TokenGrant {
     /// command.
     pub(crate) fn of(token: AccessToken, issuer: &Settings) -> Result<Self, Refusal> {
         let is_bounded = !issuer.namespaces.is_empty();
-        let own = || issuer.namespaces.first().cloned().unwrap_or_else(|| Namespace::default().as_str().to_owned());
-        let places =
-            token.places.clone().unwrap_or_else(|| vec![Place { ns: own(), kinds: None, prefix: None, verbs: None }]);
+        let own = || {
+            issuer
+                .namespaces
+                .first()
+                .cloned()
+                .unwrap_or_else(|| Namespace::default().as_str().to_owned())
+        };
+        let places = token.places.clone().unwrap_or_else(|| {
+            vec![Place {
+                ns: own(),
+                kinds: None,
+                prefix: None,
+                verbs: None,
+            }]
+        });
         let mut parts = Vec::new();
-        let (mut home, mut reached) = (None, BTreeSet::new());
+        let mut home = None;
+        let mut reached = BTreeSet::new();
         for place in &places {
             let namespace = Namespace::parse(&place.ns).map_err(|_| Refusal::Claims)?;
             if is_bounded && !issuer.namespaces.contains(&place.ns) {
@@ -62,17 +75,38 @@ impl TokenGrant {
             }
             home.get_or_insert(namespace);
         }
-        // An issuer that is limited to some namespaces cannot grant access to others. A token with places is limited to
-        // those.
-        let is_everything = !is_bounded && token.places.is_none() && allows_everything(&token.scopes);
-        let grant = if is_everything { Some(Grant::everything()) } else { Grant::new(parts) };
+        // An issuer that is limited to some namespaces cannot grant access to others. A token with
+        // places is limited to those.
+        let is_everything =
+            !is_bounded && token.places.is_none() && allows_everything(&token.scopes);
+        let grant = if is_everything {
+            Some(Grant::everything())
+        } else {
+            Grant::new(parts)
+        };
         let subject = format!("{}#{}", token.issuer, token.subject);
-        let left = token.expires_at.duration_since(SystemTime::now()).unwrap_or_default();
-        let expires_at = token.expires_at.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let left = token
+            .expires_at
+            .duration_since(SystemTime::now())
+            .unwrap_or_default();
+        let expires_at = token
+            .expires_at
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
         let grant = grant
             .ok_or(Refusal::Claims)?
-            .of_tenant(&token.issuer, &if is_everything { String::new() } else { format!("{reached:?}") })
-            .until(u64::try_from(expires_at.as_millis()).unwrap_or(u64::MAX), token.withdrawal.flag());
+            .of_tenant(
+                &token.issuer,
+                &if is_everything {
+                    String::new()
+                } else {
+                    format!("{reached:?}")
+                },
+            )
+            .until(
+                u64::try_from(expires_at.as_millis()).unwrap_or(u64::MAX),
+                token.withdrawal.flag(),
+            );
         Ok(Self {
             identity: Identity::of_subject(subject, Arc::new(grant)),
             home: home.unwrap_or_default(),
@@ -87,7 +121,12 @@ fn allows_everything(scopes: &[String]) -> bool {
 }
 
 /// Adds the rights of the scopes in a place.
-fn add(parts: &mut Vec<(RightSet, Bytes)>, scopes: &[String], place: &Place, namespace: &Namespace) {
+fn add(
+    parts: &mut Vec<(RightSet, Bytes)>,
+    scopes: &[String],
+    place: &Place,
+    namespace: &Namespace,
+) {
     let name = place.prefix.as_deref().unwrap_or_default();
     // In namespace `-` a name is the prefix of etcd keys. An empty one would allow all keys.
     if namespace.is_verbatim() && name.is_empty() {
@@ -98,18 +137,31 @@ fn add(parts: &mut Vec<(RightSet, Bytes)>, scopes: &[String], place: &Place, nam
         parts.push((EVERY_RIGHT, namespace.keys()));
         return;
     }
-    let (mut all, mut is_admin) = (RightSet::default(), false);
+    let mut all = RightSet::default();
+    let mut is_admin = false;
     for scope_kind in ScopeKind::ALL {
-        if place.kinds.as_ref().is_some_and(|kinds| !kinds.iter().any(|kind| kind == scope_kind.name())) {
+        if place
+            .kinds
+            .as_ref()
+            .is_some_and(|kinds| !kinds.iter().any(|kind| kind == scope_kind.name()))
+        {
             continue;
         }
         let mut rights = scope_kind.rights_of(scopes);
         if let Some(verbs) = &place.verbs {
-            let here = verbs.iter().filter_map(|verb| scope_kind.rights(verb)).fold(RightSet::default(), RightSet::and);
+            let here = verbs
+                .iter()
+                .filter_map(|verb| scope_kind.rights(verb))
+                .fold(RightSet::default(), RightSet::and);
             rights = rights.common(here);
         }
         if rights != RightSet::default() {
-            parts.extend(scope_kind.keys(namespace, name).into_iter().map(|keys| (rights, keys)));
+            parts.extend(
+                scope_kind
+                    .keys(namespace, name)
+                    .into_iter()
+                    .map(|keys| (rights, keys)),
+            );
             all = all.and(rights);
             is_admin |= rights.has(Right::TakePart) && rights.has(Right::Write);
         }
@@ -118,8 +170,9 @@ fn add(parts: &mut Vec<(RightSet, Bytes)>, scopes: &[String], place: &Place, nam
     if all == RightSet::default() || namespace.is_verbatim() {
         return;
     }
-    // A client with any right beyond reading may use its own sessions. Only one that may break all claims of a kind may
-    // end sessions of others. Notices need no right: recipes write them, and the streams of sessions read them.
+    // A client with any right beyond reading may use its own sessions. Only one that may break all
+    // claims of a kind may end sessions of others. Notices need no right: recipes write them, and
+    // the streams of sessions read them.
     let mut for_sessions = RightSet::of(&[Right::Read]);
     if all != for_sessions {
         for_sessions = for_sessions.and(RightSet::of(&[Right::TakePart]));

@@ -1,5 +1,6 @@
-//! Use of a connection: requests in progress, time of the last answer, and the authenticated user. At the
-//! connection limit, the server chooses by these which connection it closes (`admission.rs`).
+//! Use of a connection: requests in progress, time of the last answer, and the authenticated user.
+//! At the connection limit, the server chooses by these which connection it closes
+//! (`admission.rs`).
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -13,15 +14,15 @@ use tokio::task::{AbortHandle, yield_now};
 
 use crate::connection::shares::{Owner, Shares};
 
-/// Number of passes of a connection (`account.rs`). A client can send its next request just before the last one has
-/// freed its pass.
+/// Number of passes of a connection (`account.rs`). A client can send its next request just before
+/// the last one has freed its pass.
 const PASSES: usize = 2;
 
 /// The origin of all times of use.
 static BEGINNING: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// The activity of a connection. Cheap to clone; all clones describe the same connection. It is in the extensions of
-/// requests while authentication is on.
+/// The activity of a connection. Cheap to clone; all clones describe the same connection. It is in
+/// the extensions of requests while authentication is on.
 #[derive(Clone, Debug)]
 pub(crate) struct Activity(Arc<Inner>);
 
@@ -52,8 +53,9 @@ struct Inner {
     task: OnceLock<AbortHandle>,
 }
 
-/// The priority of a connection. The one with the lowest is closed first. Connections of unauthenticated clients come
-/// first, then those without requests, then those that were idle longest.
+/// The priority of a connection. The one with the lowest is closed first. Connections of
+/// unauthenticated clients come first, then those without requests, then those that were idle
+/// longest.
 pub(crate) type Priority = (bool, bool, u64);
 
 /// A request in progress, until its answer has ended.
@@ -98,7 +100,9 @@ impl Activity {
     pub(crate) fn begin(&self) -> ActiveRequest {
         self.0.requests.fetch_add(1, Ordering::Relaxed);
         self.0.begun.fetch_add(1, Ordering::Relaxed);
-        ActiveRequest { activity: self.clone() }
+        ActiveRequest {
+            activity: self.clone(),
+        }
     }
 
     /// A free pass, with which a small request is served although the anonymous pools are full.
@@ -106,7 +110,8 @@ impl Activity {
         Arc::clone(&self.0.passes).try_acquire_owned().ok()
     }
 
-    /// The right to check the token of a request before the request counts in a pool. `None`: another request has it.
+    /// The right to check the token of a request before the request counts in a pool. `None`:
+    /// another request has it.
     pub(crate) fn early_check(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.0.early_check).try_acquire_owned().ok()
     }
@@ -132,22 +137,32 @@ impl Activity {
         self.unlist();
     }
 
-    /// Records that a request is of this user, and has an access token with `grant`. At the limit, this closes a connection.
+    /// Records that a request is of this user, and has an access token with `grant`. At the limit,
+    /// this closes a connection.
     ///
-    /// The connection passes to this user if it has no other request in progress, or if this token expires later than that of its owner.
+    /// The connection passes to this user if it has no other request in progress, or if this token
+    /// expires later than that of its owner.
     pub(crate) fn know_as(&self, tenant: &str, user: &str, grant: Option<&Arc<Grant>>) {
         self.0.is_known.store(true, Ordering::Relaxed);
-        let Some((shares, number)) = &self.0.listed else { return };
+        let Some((shares, number)) = &self.0.listed else {
+            return;
+        };
         let mut owner = self.0.owner.lock();
         let is_shared = owner.is_some() && self.0.requests.load(Ordering::Relaxed) > 1;
         if is_shared && expires_at_ms(grant) <= self.expires_at_ms() {
             return;
         }
         *self.0.grant.lock() = grant.cloned();
-        if owner.as_ref().is_some_and(|owner| (&*owner.tenant, &*owner.user) == (tenant, user)) {
+        if owner
+            .as_ref()
+            .is_some_and(|owner| (&*owner.tenant, &*owner.user) == (tenant, user))
+        {
             return;
         }
-        let new = Owner { tenant: tenant.into(), user: user.into() };
+        let new = Owner {
+            tenant: tenant.into(),
+            user: user.into(),
+        };
         match owner.replace(new.clone()) {
             Some(old) => shares.lock().pass_on(*number, &old, &new),
             None => shares.lock().assign(*number, &new),
@@ -159,7 +174,8 @@ impl Activity {
         expires_at_ms(self.0.grant.lock().as_ref())
     }
 
-    /// Removes the connection from the list of the connections by owner. Only the first call takes a lock.
+    /// Removes the connection from the list of the connections by owner. Only the first call takes
+    /// a lock.
     pub(crate) fn unlist(&self) {
         if let Some((shares, number)) = &self.0.listed
             && !self.0.is_unlisted.load(Ordering::Relaxed)
@@ -175,15 +191,17 @@ impl Activity {
         self.0.has_bad_token.store(is_refused, Ordering::Relaxed);
     }
 
-    /// Waits until a token may be checked. A forged signature costs up to milliseconds each time. So after a refusal, the
-    /// requests of the connection take turns, and other tasks run in between. A token that `is_cached` does not wait,
-    /// because it may belong to another client of a proxy.
+    /// Waits until a token may be checked. A forged signature costs up to milliseconds each time.
+    /// So after a refusal, the requests of the connection take turns, and other tasks run in
+    /// between. A token that `is_cached` does not wait, because it may belong to another client of
+    /// a proxy.
     pub(crate) async fn turn_for_token(&self, is_cached: impl FnOnce() -> bool) {
         if !self.0.has_bad_token.load(Ordering::Relaxed) || is_cached() {
             return;
         }
         let connection = Arc::clone(&self.0);
-        // A separate task, because the stream of a client that does not read is not polled, and would keep the turn.
+        // A separate task, because the stream of a client that does not read is not polled, and
+        // would keep the turn.
         let turn = in_own_task(async move {
             let _turn = connection.token_turn.acquire().await;
             yield_now().await;
@@ -198,17 +216,25 @@ impl Activity {
         let _ = self.0.task.set(task);
     }
 
-    /// The priority of the connection. `None`: it must not be closed, because an authenticated client has a request in
-    /// progress, or because it was only just accepted.
+    /// The priority of the connection. `None`: it must not be closed, because an authenticated
+    /// client has a request in progress, or because it was only just accepted.
     pub(crate) fn priority(&self) -> Option<Priority> {
-        let (is_known, is_busy) = (self.is_known(), self.is_busy());
+        let is_known = self.is_known();
+        let is_busy = self.is_busy();
         let may_be_closed = !(is_known && is_busy) && self.0.task.get().is_some();
         may_be_closed.then(|| (is_known, is_busy, self.0.used_at.load(Ordering::Relaxed)))
     }
 
-    /// The priority of a connection that has no place in a share. Its authentication does not protect it.
+    /// The priority of a connection that has no place in a share. Its authentication does not
+    /// protect it.
     pub(crate) fn anonymous_priority(&self) -> Option<Priority> {
-        self.0.task.get().map(|_| (false, self.is_busy(), self.0.used_at.load(Ordering::Relaxed)))
+        self.0.task.get().map(|_| {
+            (
+                false,
+                self.is_busy(),
+                self.0.used_at.load(Ordering::Relaxed),
+            )
+        })
     }
 
     /// Closes the connection.
@@ -227,9 +253,12 @@ impl Drop for ActiveRequest {
     }
 }
 
-/// The expiry of an access token in milliseconds since 1970; zero after its withdrawal. Other logins never expire here.
+/// The expiry of an access token in milliseconds since 1970; zero after its withdrawal. Other
+/// logins never expire here.
 fn expires_at_ms(grant: Option<&Arc<Grant>>) -> u64 {
-    grant.and_then(|grant| grant.expires_at_ms()).unwrap_or(u64::MAX)
+    grant
+        .and_then(|grant| grant.expires_at_ms())
+        .unwrap_or(u64::MAX)
 }
 
 fn now() -> u64 {
@@ -247,7 +276,10 @@ mod tests {
         let activity = Activity::default();
         for is_refused in [false, true, false] {
             activity.note_token(is_refused);
-            assert_eq!(activity.turn_for_token(|| false).now_or_never().is_none(), is_refused);
+            assert_eq!(
+                activity.turn_for_token(|| false).now_or_never().is_none(),
+                is_refused
+            );
             assert!(activity.turn_for_token(|| true).now_or_never().is_some());
             activity.turn_for_token(|| false).await;
         }

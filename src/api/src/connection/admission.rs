@@ -1,15 +1,18 @@
 //! Admission of connections, and the request rate of each address.
 //!
-//! At the connection limit, a new connection replaces the one with the lowest priority (`activity.rs`). If its address
-//! is at its own limit, the replaced one is of the same address; otherwise it is of an address with the most
-//! connections. A connection is only refused if all others are in use. Without authentication, the last places are reserved
-//! for addresses without a connection, so that no client can keep all others out.
+//! At the connection limit, a new connection replaces the one with the lowest priority
+//! (`activity.rs`). If its address is at its own limit, the replaced one is of the same address;
+//! otherwise it is of an address with the most connections. A connection is only refused if all
+//! others are in use. Without authentication, the last places are reserved for addresses without a
+//! connection, so that no client can keep all others out.
 //!
-//! A user can have many addresses. So with authentication, the last places are for anonymous connections instead, and a
-//! new connection replaces one of these. Tenants share the other places (`shares.rs`).
+//! A user can have many addresses. So with authentication, the last places are for anonymous
+//! connections instead, and a new connection replaces one of these. Tenants share the other places
+//! (`shares.rs`).
 //!
-//! An address means the network of one customer: an IPv4 address, or a 64-bit network of IPv6. The open connections
-//! bound the memory: idle addresses are dropped once they could send again at full rate.
+//! An address means the network of one customer: an IPv4 address, or a 64-bit network of IPv6. The
+//! open connections bound the memory: idle addresses are dropped once they could send again at full
+//! rate.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
@@ -29,7 +32,8 @@ use crate::connection::shares::{Connections, Shares, may_warn};
 /// Number of addresses in the rate limiter beyond which idle ones are dropped.
 const REMEMBERED_MAX: usize = 10_000;
 
-/// One in this many places is reserved for addresses without a connection, or for anonymous connections.
+/// One in this many places is reserved for addresses without a connection, or for anonymous
+/// connections.
 const RESERVED_PART: usize = 8;
 
 /// Maximum number of addresses whose connections are searched.
@@ -54,7 +58,9 @@ struct Addresses {
 
 impl fmt::Debug for Addresses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Addresses").field("connections_max", &self.connections_max).finish_non_exhaustive()
+        f.debug_struct("Addresses")
+            .field("connections_max", &self.connections_max)
+            .finish_non_exhaustive()
     }
 }
 
@@ -106,18 +112,29 @@ pub struct Allowance {
 }
 
 impl Admission {
-    /// Allows `connections_max` connections in total, and `per_address_max` from one address. `rate` is the number of
-    /// requests per second for one address; it is also the burst.
-    pub(crate) fn new(connections_max: usize, per_address_max: usize, rate: Option<NonZeroU32>) -> Self {
+    /// Allows `connections_max` connections in total, and `per_address_max` from one address.
+    /// `rate` is the number of requests per second for one address; it is also the burst.
+    pub(crate) fn new(
+        connections_max: usize,
+        per_address_max: usize,
+        rate: Option<NonZeroU32>,
+    ) -> Self {
         let reserved = connections_max / RESERVED_PART;
         let shares = Arc::new(Mutex::new(Shares::new(connections_max - reserved)));
         let addresses = Addresses {
-            open: Mutex::new(Open { shares, ..Open::default() }),
+            open: Mutex::new(Open {
+                shares,
+                ..Open::default()
+            }),
             connections_max: per_address_max,
             anonymous_total: MemoryBudget::new(ANONYMOUS_BYTES_MAX),
             rates: rate.map(|rate| RateLimiter::keyed(Quota::per_second(rate))),
         };
-        Self { slots: Arc::new(Semaphore::new(connections_max)), reserved, addresses: Arc::new(addresses) }
+        Self {
+            slots: Arc::new(Semaphore::new(connections_max)),
+            reserved,
+            addresses: Arc::new(addresses),
+        }
     }
 
     /// Admits a connection from `address`. It may close another one for it.
@@ -137,7 +154,8 @@ impl Admission {
 
     fn enter(&self, network: IpAddr, is_auth_on: bool) -> Result<Admitted, Full> {
         let mut open = self.addresses.open.lock();
-        let (count, free) = (open.count(network), self.slots.available_permits());
+        let count = open.count(network);
+        let free = self.slots.available_permits();
         let full = if count >= self.addresses.connections_max {
             Some((Full::Address, open.close_one_of(network)))
         } else if is_auth_on {
@@ -152,7 +170,11 @@ impl Admission {
         };
         if let Some((full, has_closed_one)) = full {
             if may_warn() {
-                let done = if has_closed_one { "closed another one for a new one" } else { "refused a connection" };
+                let done = if has_closed_one {
+                    "closed another one for a new one"
+                } else {
+                    "refused a connection"
+                };
                 tracing::warn!(address = %network, limit = ?full, "connection limit reached: {done}");
             }
             if !has_closed_one {
@@ -161,33 +183,55 @@ impl Admission {
         }
         let (number, activity, memory) = open.add(network, &self.addresses.anonymous_total);
         let slot = Arc::clone(&self.slots).try_acquire_owned().ok();
-        Ok(Admitted { addresses: Arc::clone(&self.addresses), network, number, activity, memory, slot })
+        Ok(Admitted {
+            addresses: Arc::clone(&self.addresses),
+            network,
+            number,
+            activity,
+            memory,
+            slot,
+        })
     }
 }
 
 impl Open {
     fn count(&self, address: IpAddr) -> usize {
-        self.of.get(&address).map_or(0, |of| of.connections.by_number.len())
+        self.of
+            .get(&address)
+            .map_or(0, |of| of.connections.by_number.len())
     }
 
     /// Adds a connection. Returns its number, its activity, and the memory limits of its address.
-    fn add(&mut self, address: IpAddr, anonymous_total: &MemoryBudget) -> (u64, Activity, AddressMemory) {
+    fn add(
+        &mut self,
+        address: IpAddr,
+        anonymous_total: &MemoryBudget,
+    ) -> (u64, Activity, AddressMemory) {
         let number = self.next;
         let activity = Activity::listed_in(&self.shares, number);
         self.next += 1;
-        let new = || OfAddress { connections: Connections::default(), memory: AddressMemory::new(anonymous_total) };
+        let new = || OfAddress {
+            connections: Connections::default(),
+            memory: AddressMemory::new(anonymous_total),
+        };
         let of = self.of.entry(address).or_insert_with(new);
-        self.by_count.remove(&(of.connections.by_number.len(), address));
+        self.by_count
+            .remove(&(of.connections.by_number.len(), address));
         of.connections.by_number.insert(number, activity.clone());
-        self.by_count.insert((of.connections.by_number.len(), address));
+        self.by_count
+            .insert((of.connections.by_number.len(), address));
         (number, activity, of.memory.clone())
     }
 
     /// Removes a connection. One that was closed for another is gone already.
     fn remove(&mut self, address: IpAddr, number: u64) {
-        let Some(of) = self.of.get_mut(&address) else { return };
+        let Some(of) = self.of.get_mut(&address) else {
+            return;
+        };
         let count = of.connections.by_number.len();
-        let Some(activity) = of.connections.by_number.remove(&number) else { return };
+        let Some(activity) = of.connections.by_number.remove(&number) else {
+            return;
+        };
         activity.unlist();
         self.by_count.remove(&(count, address));
         if count == 1 {
@@ -197,18 +241,31 @@ impl Open {
         }
     }
 
-    /// Closes a connection of the addresses with the most, if they have at least `count`. Returns whether it closed
-    /// one.
+    /// Closes a connection of the addresses with the most, if they have at least `count`. Returns
+    /// whether it closed one.
     fn close_one(&mut self, count: usize) -> bool {
-        let largest = self.by_count.iter().rev().take_while(|(of_it, _)| *of_it >= count);
-        let largest: Vec<IpAddr> = largest.take(ADDRESSES_MAX).map(|(_, address)| *address).collect();
-        largest.into_iter().any(|address| self.close_one_of(address))
+        let largest = self
+            .by_count
+            .iter()
+            .rev()
+            .take_while(|(of_it, _)| *of_it >= count);
+        let largest: Vec<IpAddr> = largest
+            .take(ADDRESSES_MAX)
+            .map(|(_, address)| *address)
+            .collect();
+        largest
+            .into_iter()
+            .any(|address| self.close_one_of(address))
     }
 
     /// Closes a connection of this address. Returns whether it closed one.
     fn close_one_of(&mut self, address: IpAddr) -> bool {
-        let Some(connections) = self.of.get_mut(&address).map(|of| &mut of.connections) else { return false };
-        let Some(number) = connections.least() else { return false };
+        let Some(connections) = self.of.get_mut(&address).map(|of| &mut of.connections) else {
+            return false;
+        };
+        let Some(number) = connections.least() else {
+            return false;
+        };
         connections.by_number[&number].close();
         self.remove(address, number);
         true
@@ -222,7 +279,10 @@ impl Admitted {
         if rates.len() > REMEMBERED_MAX {
             rates.retain_recent();
         }
-        Some(Allowance { addresses: Arc::clone(&self.addresses), network: self.network })
+        Some(Allowance {
+            addresses: Arc::clone(&self.addresses),
+            network: self.network,
+        })
     }
 }
 
@@ -235,11 +295,15 @@ impl Drop for Admitted {
 impl Allowance {
     /// Counts a request. Returns whether it is within the rate.
     pub fn has_one_more(&self) -> bool {
-        self.addresses.rates.as_ref().is_none_or(|rates| rates.check_key(&self.network).is_ok())
+        self.addresses
+            .rates
+            .as_ref()
+            .is_none_or(|rates| rates.check_key(&self.network).is_ok())
     }
 }
 
-/// Methods that are exempt from the rate limit. They keep or release resources for which other clients wait.
+/// Methods that are exempt from the rate limit. They keep or release resources for which other
+/// clients wait.
 const NEVER_REFUSED: [&str; 4] = [
     "/etcdserverpb.Lease/LeaseKeepAlive",
     "/etcdserverpb.Lease/LeaseRevoke",
@@ -257,7 +321,9 @@ pub(crate) fn is_one_too_many(path: &str, extensions: &mut http::Extensions) -> 
         extensions.insert(NeverRefused);
         return false;
     }
-    extensions.get::<Allowance>().is_some_and(|allowance| !allowance.has_one_more())
+    extensions
+        .get::<Allowance>()
+        .is_some_and(|allowance| !allowance.has_one_more())
 }
 
 /// The address as limits count it.
@@ -287,8 +353,15 @@ mod tests {
         open_with(admission, from, false).await
     }
 
-    async fn open_with(admission: &Admission, from: &str, is_auth_on: bool) -> (Activity, JoinHandle<()>) {
-        let admitted = admission.admit(address(from), is_auth_on).await.expect("room");
+    async fn open_with(
+        admission: &Admission,
+        from: &str,
+        is_auth_on: bool,
+    ) -> (Activity, JoinHandle<()>) {
+        let admitted = admission
+            .admit(address(from), is_auth_on)
+            .await
+            .expect("room");
         let activity = admitted.activity.clone();
         let task = tokio::spawn(async move {
             let _admitted = admitted;
@@ -305,12 +378,25 @@ mod tests {
     #[tokio::test]
     async fn places_are_bounded_by_address_and_altogether_and_come_back() {
         let admission = Admission::new(3, 2, None);
-        let (a, b) = (address("10.0.0.1"), address("10.0.0.2"));
+        let a = address("10.0.0.1");
+        let b = address("10.0.0.2");
         let first = admission.admit(a, false).await.expect("room");
         let _second = admission.admit(a, false).await.expect("room");
-        assert_eq!(admission.admit(a, false).await.expect_err("two are there"), Full::Address);
-        let _third = admission.admit(b, false).await.expect("a place for another address");
-        assert_eq!(admission.admit(b, false).await.expect_err("three are there"), Full::Everywhere);
+        assert_eq!(
+            admission.admit(a, false).await.expect_err("two are there"),
+            Full::Address
+        );
+        let _third = admission
+            .admit(b, false)
+            .await
+            .expect("a place for another address");
+        assert_eq!(
+            admission
+                .admit(b, false)
+                .await
+                .expect_err("three are there"),
+            Full::Everywhere
+        );
         drop(first);
         let again = admission.admit(a, false).await.expect("a place came back");
         assert!(again.allowance().is_none(), "there is no rate limit");
@@ -319,16 +405,29 @@ mod tests {
     #[tokio::test]
     async fn one_address_cannot_take_the_last_places() {
         let admission = Admission::new(16, usize::MAX, None);
-        let (greedy, other) = (address("10.0.0.1"), address("10.0.0.2"));
+        let greedy = address("10.0.0.1");
+        let other = address("10.0.0.2");
         let mut taken = Vec::new();
         while let Ok(admitted) = admission.admit(greedy, false).await {
             taken.push(admitted);
         }
         assert_eq!(taken.len(), 14);
-        let _first = admission.admit(other, false).await.expect("a place for another one");
-        assert_eq!(admission.admit(other, false).await.expect_err("the last is for the next"), Full::Everywhere);
+        let _first = admission
+            .admit(other, false)
+            .await
+            .expect("a place for another one");
+        assert_eq!(
+            admission
+                .admit(other, false)
+                .await
+                .expect_err("the last is for the next"),
+            Full::Everywhere
+        );
         drop(taken);
-        admission.admit(greedy, false).await.expect("places came back");
+        admission
+            .admit(greedy, false)
+            .await
+            .expect("places came back");
     }
 
     #[tokio::test]
@@ -346,10 +445,21 @@ mod tests {
         let mut newcomers = Vec::new();
         for next in [silent, logs_in, rests] {
             assert!(!next.is_finished());
-            newcomers.push(admission.admit(address("10.0.0.1"), false).await.expect("the place of another one"));
+            newcomers.push(
+                admission
+                    .admit(address("10.0.0.1"), false)
+                    .await
+                    .expect("the place of another one"),
+            );
             assert!(was_closed(next).await);
         }
-        assert_eq!(admission.admit(address("10.0.0.1"), false).await.expect_err("all are in use"), Full::Address);
+        assert_eq!(
+            admission
+                .admit(address("10.0.0.1"), false)
+                .await
+                .expect_err("all are in use"),
+            Full::Address
+        );
         assert!(!watches.is_finished());
     }
 
@@ -362,16 +472,30 @@ mod tests {
             greedy.push(open(&admission, "10.0.0.1").await.1);
         }
         let (_, second) = open(&admission, "10.0.0.2").await;
-        assert!(was_closed(greedy.remove(0)).await, "the oldest unused connection");
+        assert!(
+            was_closed(greedy.remove(0)).await,
+            "the oldest unused connection"
+        );
         let (_, more) = open(&admission, "10.0.0.1").await;
         assert!(was_closed(greedy.remove(0)).await, "its own");
-        assert!([only, second, more].iter().chain(&greedy).all(|task| !task.is_finished()));
+        assert!(
+            [only, second, more]
+                .iter()
+                .chain(&greedy)
+                .all(|task| !task.is_finished())
+        );
     }
 
-    /// Opens a connection from an address of its own. It has a request of each of these tenants and users, and one is in progress.
-    async fn stream(admission: &Admission, host: usize, owners: &[(&str, &str)]) -> (ActiveRequest, JoinHandle<()>) {
+    /// Opens a connection from an address of its own. It has a request of each of these tenants and
+    /// users, and one is in progress.
+    async fn stream(
+        admission: &Admission,
+        host: usize,
+        owners: &[(&str, &str)],
+    ) -> (ActiveRequest, JoinHandle<()>) {
         let (activity, task) = open_with(admission, &format!("10.1.0.{host}"), true).await;
-        let (request, _further) = (activity.begin(), activity.begin());
+        let request = activity.begin();
+        let _further = activity.begin();
         for (tenant, user) in owners {
             activity.know_as(tenant, user, None);
         }
@@ -380,7 +504,9 @@ mod tests {
     }
 
     fn still_open(streams: &[(ActiveRequest, JoinHandle<()>)]) -> Vec<usize> {
-        (0..streams.len()).filter(|index| !streams[*index].1.is_finished()).collect()
+        (0..streams.len())
+            .filter(|index| !streams[*index].1.is_finished())
+            .collect()
     }
 
     #[tokio::test]
@@ -388,28 +514,37 @@ mod tests {
         type Owners = fn(usize) -> Vec<(String, String)>;
         let one_user: Owners = |_| vec![("a".into(), "a".into())];
         let two_users: Owners = |host| vec![(format!("{}", host % 2), format!("{}", host % 2))];
-        let on_one_connection: Owners = |_| vec![("a".into(), "a".into()), ("b".into(), "b".into())];
+        let on_one_connection: Owners =
+            |_| vec![("a".into(), "a".into()), ("b".into(), "b".into())];
         let subjects: Owners = |host| vec![("issuer#a".into(), format!("{host}"))];
         for owners in [one_user, two_users, on_one_connection, subjects] {
             let admission = Admission::new(16, usize::MAX, None);
-            let (mut greedy, mut victims) = (Vec::new(), Vec::new());
+            let mut greedy = Vec::new();
+            let mut victims = Vec::new();
             for host in 0..80 {
                 if host % 20 == 19 {
                     victims.push(stream(&admission, host, &[("victim", "victim")]).await);
                 } else {
                     let owners = owners(host);
-                    let owners: Vec<_> = owners.iter().map(|(tenant, user)| (&**tenant, &**user)).collect();
+                    let owners: Vec<_> = owners
+                        .iter()
+                        .map(|(tenant, user)| (&**tenant, &**user))
+                        .collect();
                     greedy.push(stream(&admission, host, &owners).await);
                 }
             }
-            assert_eq!((still_open(&victims).len(), still_open(&greedy).len()), (4, 10));
+            assert_eq!(
+                (still_open(&victims).len(), still_open(&greedy).len()),
+                (4, 10)
+            );
         }
     }
 
     #[tokio::test]
     async fn many_small_tenants_end_no_stream_of_a_tenant_within_its_guaranteed_part() {
         let admission = Admission::new(256, usize::MAX, None);
-        let (mut victims, mut flood) = (Vec::new(), Vec::new());
+        let mut victims = Vec::new();
+        let mut flood = Vec::new();
         for host in 0..7 {
             victims.push(stream(&admission, host, &[("victim", "victim")]).await);
         }
@@ -417,13 +552,20 @@ mod tests {
             flood.push(stream(&admission, 8, &[(&number.to_string(), "greedy")]).await);
         }
         assert_eq!(still_open(&victims).len(), 7);
-        assert_eq!(still_open(&flood), Vec::from_iter((0..217).chain(268..300)), "the newest eighth is served too");
+        assert_eq!(
+            still_open(&flood),
+            Vec::from_iter((0..217).chain(268..300)),
+            "the newest eighth is served too"
+        );
         victims[0].1.abort();
         tokio::task::yield_now().await;
         for _ in 0..40 {
             flood.push(stream(&admission, 9, &[]).await);
         }
-        assert!(!flood[268].1.is_finished() && flood[269].1.is_finished(), "the oldest one got the free place");
+        assert!(
+            !flood[268].1.is_finished() && flood[269].1.is_finished(),
+            "the oldest one got the free place"
+        );
     }
 
     #[tokio::test]
@@ -453,10 +595,17 @@ mod tests {
         }
         let mut flood = Vec::new();
         for host in 0..100 {
-            flood.push(open_with(&admission, &format!("10.1.0.{}", host % 2), true).await.1);
+            flood.push(
+                open_with(&admission, &format!("10.1.0.{}", host % 2), true)
+                    .await
+                    .1,
+            );
         }
         assert_eq!(still_open(&held), Vec::from_iter(0..175));
-        assert!(flood[75..].iter().all(|task| !task.is_finished()), "the newest eighth stays");
+        assert!(
+            flood[75..].iter().all(|task| !task.is_finished()),
+            "the newest eighth stays"
+        );
     }
 
     #[tokio::test]
@@ -469,7 +618,10 @@ mod tests {
                 victims.push(open_with(&admission, "10.2.0.1", true).await.1);
             }
         }
-        assert!(victims.iter().all(|task| !task.is_finished()), "their address has the most connections");
+        assert!(
+            victims.iter().all(|task| !task.is_finished()),
+            "their address has the most connections"
+        );
     }
 
     #[tokio::test]
@@ -493,7 +645,16 @@ mod tests {
         for host in 0..4 {
             present.push(stream(&admission, host, &[("shop", "present")]).await);
         }
-        assert_eq!(admission.addresses.open.lock().shares.lock().authenticated(), 5);
+        assert_eq!(
+            admission
+                .addresses
+                .open
+                .lock()
+                .shares
+                .lock()
+                .authenticated(),
+            5
+        );
         for (.., task) in former {
             assert!(was_closed(task).await);
         }
@@ -503,19 +664,41 @@ mod tests {
     #[tokio::test]
     async fn a_connection_that_ended_does_not_count_for_its_user() {
         let admission = Admission::new(1, 1, None);
-        let early = admission.admit(address("10.0.0.1"), false).await.expect("room");
+        let early = admission
+            .admit(address("10.0.0.1"), false)
+            .await
+            .expect("room");
         early.activity.know_as("user", "user", None);
         drop(early);
-        let late = admission.admit(address("10.0.0.1"), false).await.expect("room").activity.clone();
+        let late = admission
+            .admit(address("10.0.0.1"), false)
+            .await
+            .expect("room")
+            .activity
+            .clone();
         late.know_as("user", "user", None);
-        assert_eq!(admission.addresses.open.lock().shares.lock().authenticated(), 0);
+        assert_eq!(
+            admission
+                .addresses
+                .open
+                .lock()
+                .shares
+                .lock()
+                .authenticated(),
+            0
+        );
     }
 
     #[tokio::test]
     async fn nothing_is_kept_of_addresses_without_connections() {
         let admission = Admission::new(10, 1, None);
         let (_, first) = open(&admission, "10.0.0.1").await;
-        drop(admission.admit(address("10.0.0.1"), false).await.expect("the place of the first"));
+        drop(
+            admission
+                .admit(address("10.0.0.1"), false)
+                .await
+                .expect("the place of the first"),
+        );
         assert!(was_closed(first).await);
         let open = admission.addresses.open.lock();
         assert!(open.of.is_empty() && open.by_count.is_empty());
@@ -523,8 +706,14 @@ mod tests {
 
     #[test]
     fn one_network_of_ipv6_and_one_address_of_ipv4_are_one() {
-        assert_eq!(network(address("2001:db8::1")), network(address("2001:db8::ffff:1")));
-        assert_ne!(network(address("2001:db8::1")), network(address("2001:db8:0:1::1")));
+        assert_eq!(
+            network(address("2001:db8::1")),
+            network(address("2001:db8::ffff:1"))
+        );
+        assert_ne!(
+            network(address("2001:db8::1")),
+            network(address("2001:db8:0:1::1"))
+        );
         assert_eq!(network(address("::ffff:10.0.0.1")), address("10.0.0.1"));
         assert_ne!(network(address("10.0.0.1")), network(address("10.0.0.2")));
     }
@@ -532,17 +721,32 @@ mod tests {
     #[tokio::test]
     async fn requests_above_the_pace_are_refused_but_those_that_give_back() {
         let admission = Admission::new(10, 10, NonZeroU32::new(2));
-        let admitted = admission.admit(address("10.0.0.1"), false).await.expect("room");
+        let admitted = admission
+            .admit(address("10.0.0.1"), false)
+            .await
+            .expect("room");
         let mut extensions = http::Extensions::new();
         extensions.insert(admitted.allowance().expect("there is a bound"));
         let mut refused = |path| is_one_too_many(path, &mut extensions);
         let range = "/etcdserverpb.KV/Range";
-        assert_eq!([refused(range), refused(range), refused(range)], [false, false, true]);
+        assert_eq!(
+            [refused(range), refused(range), refused(range)],
+            [false, false, true]
+        );
         for path in NEVER_REFUSED {
             assert!(!refused(path), "{path}");
         }
-        assert!(!is_one_too_many(range, &mut http::Extensions::new()), "without a limit there is no refusal");
-        let other = admission.admit(address("10.0.0.2"), false).await.expect("room");
-        assert!(other.allowance().expect("there is a bound").has_one_more(), "each address has its own limit");
+        assert!(
+            !is_one_too_many(range, &mut http::Extensions::new()),
+            "without a limit there is no refusal"
+        );
+        let other = admission
+            .admit(address("10.0.0.2"), false)
+            .await
+            .expect("room");
+        assert!(
+            other.allowance().expect("there is a bound").has_one_more(),
+            "each address has its own limit"
+        );
     }
 }

@@ -1,10 +1,11 @@
-//! Repairs `:authority` in HTTP/2 requests. Go clients send values that the HTTP/2 library refuses, such as
-//! `#initially=[127.0.0.1:2379]` (version 3.5.0), `http://127.0.0.1:2379` (3.4) or `/run/etcd.sock`. The server does
-//! not depend on the value.
+//! Repairs `:authority` in HTTP/2 requests. Go clients send values that the HTTP/2 library refuses,
+//! such as `#initially=[127.0.0.1:2379]` (version 3.5.0), `http://127.0.0.1:2379` (3.4) or
+//! `/run/etcd.sock`. The server does not depend on the value.
 //!
-//! This code reads the frames before the library does, and replaces each character that is invalid in a host name by
-//! `-`. The length does not change, so the header tables of both sides keep the same size. Nothing else changes. Once a
-//! connection has sent a valid authority, it is no longer inspected. Until then, at most one headers frame is buffered.
+//! This code reads the frames before the library does, and replaces each character that is invalid
+//! in a host name by `-`. The length does not change, so the header tables of both sides keep the
+//! same size. Nothing else changes. Once a connection has sent a valid authority, it is no longer
+//! inspected. Until then, at most one headers frame is buffered.
 
 use std::ops::Range;
 
@@ -67,12 +68,15 @@ impl Repair {
     /// Inspects the next frame or a part of it. Returns false if it needs more bytes.
     fn look_at_frame(&mut self) -> bool {
         if self.passing > 0 {
-            let part = self.received.split_to(self.passing.min(self.received.len()));
+            let part = self
+                .received
+                .split_to(self.passing.min(self.received.len()));
             self.passing -= part.len();
             self.ready.unsplit(part);
             return self.passing == 0;
         }
-        let Some(head @ &[_, _, _, kind, ..]) = self.received.first_chunk::<FRAME_HEAD_BYTES>() else {
+        let Some(head @ &[_, _, _, kind, ..]) = self.received.first_chunk::<FRAME_HEAD_BYTES>()
+        else {
             return false;
         };
         let length = payload_bytes(head);
@@ -110,7 +114,10 @@ fn repaired(frame: &[u8]) -> Option<Vec<u8>> {
         return None;
     }
     let is_of_name = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'.';
-    let allowed: Vec<u8> = value.iter().map(|byte| if is_of_name(byte) { *byte } else { b'-' }).collect();
+    let allowed: Vec<u8> = value
+        .iter()
+        .map(|byte| if is_of_name(byte) { *byte } else { b'-' })
+        .collect();
     let value = [&string_head(allowed.len())[..], &allowed].concat();
     let mut repaired = [&frame[..place.start], &value, &frame[place.end..]].concat();
     let length = repaired.len() - FRAME_HEAD_BYTES;
@@ -119,7 +126,8 @@ fn repaired(frame: &[u8]) -> Option<Vec<u8>> {
     (length <= FRAME_BYTES_MAX).then_some(repaired)
 }
 
-/// The value of `:authority` in a headers frame, and its position. `None` if the frame refers to an earlier value.
+/// The value of `:authority` in a headers frame, and its position. `None` if the frame refers to an
+/// earlier value.
 fn authority(frame: &[u8]) -> Option<(Range<usize>, Vec<u8>)> {
     let flags = frame[4];
     let mut begin = FRAME_HEAD_BYTES;
@@ -131,10 +139,14 @@ fn authority(frame: &[u8]) -> Option<(Range<usize>, Vec<u8>)> {
     if flags & PRIORITY != 0 {
         begin += 5;
     }
-    let mut block = Block { bytes: frame.get(..end)?, at: begin };
+    let mut block = Block {
+        bytes: frame.get(..end)?,
+        at: begin,
+    };
     loop {
         let first = *block.bytes.get(block.at)?;
-        // RFC 7541, section 6: an indexed field, a new table size, or a literal with or without an index.
+        // RFC 7541, section 6: an indexed field, a new table size, or a literal with or without an
+        // index.
         let (prefix_bits, has_value) = match first {
             0x80.. => (7, false),
             0x40.. => (6, true),
@@ -199,7 +211,9 @@ impl<'a> Block<'a> {
 
 /// The length prefix of a string without Huffman coding.
 fn string_head(length: usize) -> Vec<u8> {
-    let Some(mut rest) = length.checked_sub(0x7f) else { return vec![length.to_le_bytes()[0]] };
+    let Some(mut rest) = length.checked_sub(0x7f) else {
+        return vec![length.to_le_bytes()[0]];
+    };
     let mut head = vec![0x7f];
     while rest >= 0x80 {
         head.push(rest.to_le_bytes()[0] | 0x80);

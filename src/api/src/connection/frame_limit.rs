@@ -1,7 +1,7 @@
 //! Limit on the `SETTINGS` (CVE-2019-9515) and `GOAWAY` frames of an HTTP/2 connection.
 //!
-//! The HTTP/2 library visits all open streams for each such frame, and does not yield between them. Clients send a few:
-//! when they adapt their windows, and before they close the connection.
+//! The HTTP/2 library visits all open streams for each such frame, and does not yield between them.
+//! Clients send a few: when they adapt their windows, and before they close the connection.
 
 use std::io;
 use std::time::Duration;
@@ -62,7 +62,9 @@ impl FrameLimit {
         if frames < FRAMES_MAX {
             Ok(())
         } else {
-            Err(io::Error::other("the client sent too many SETTINGS or GOAWAY frames"))
+            Err(io::Error::other(
+                "the client sent too many SETTINGS or GOAWAY frames",
+            ))
         }
     }
 }

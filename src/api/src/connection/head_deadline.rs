@@ -1,4 +1,5 @@
-//! Deadline for request heads over HTTP/1. hyper's own deadline also counts the idle time between two requests.
+//! Deadline for request heads over HTTP/1. hyper's own deadline also counts the idle time between
+//! two requests.
 
 use std::io;
 use std::pin::Pin;
@@ -21,9 +22,15 @@ pub(crate) struct HeadDeadline {
 }
 
 impl HeadDeadline {
-    /// Creates the deadline for a connection whose first head has begun to arrive. Each head may take `allowed`.
+    /// Creates the deadline for a connection whose first head has begun to arrive. Each head may
+    /// take `allowed`.
     pub(crate) fn new(activity: Activity, allowed: Duration) -> Self {
-        Self { last: (Instant::now(), activity.begun()), activity, allowed, late: None }
+        Self {
+            last: (Instant::now(), activity.begun()),
+            activity,
+            allowed,
+            late: None,
+        }
     }
 
     /// Records received bytes. Without a request in progress, they belong to the next head.
@@ -40,7 +47,12 @@ impl HeadDeadline {
             return Poll::Pending;
         }
         let end = self.last.0 + self.allowed;
-        ready!(self.late.get_or_insert_with(|| Box::pin(sleep_until(end))).as_mut().poll(cx));
+        ready!(
+            self.late
+                .get_or_insert_with(|| Box::pin(sleep_until(end)))
+                .as_mut()
+                .poll(cx)
+        );
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 

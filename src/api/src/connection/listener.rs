@@ -1,8 +1,9 @@
-//! Accepts connections on a socket until the server stops, and then gives their requests time to end.
+//! Accepts connections on a socket until the server stops, and then gives their requests time to
+//! end.
 //!
-//! It owns and awaits the task of every connection. Guarantees: no error of `accept` ends the loop. No connection above
-//! the limit is left waiting (`admission.rs`). The stop is bounded: connections that have not ended by the drain
-//! deadline are closed.
+//! It owns and awaits the task of every connection. Guarantees: no error of `accept` ends the loop.
+//! No connection above the limit is left waiting (`admission.rs`). The stop is bounded: connections
+//! that have not ended by the drain deadline are closed.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,7 +18,8 @@ use crate::draining::Draining;
 use crate::socket::{Socket, Stream};
 use crate::wake_queue::Queueable;
 
-/// Pause after a lack of resources. An error such as "too many open files" persists until the process closes a file.
+/// Pause after a lack of resources. An error such as "too many open files" persists until the
+/// process closes a file.
 const BACK_OFF: Duration = Duration::from_millis(50);
 
 /// Serves `listener` until the server drains, and then for up to `drain_deadline`.
@@ -57,7 +59,10 @@ async fn drain(mut tasks: JoinSet<()>, connections: &Connections, deadline: Dura
         connections.requests_ended().await;
     };
     if timeout(deadline, all).await.is_err() {
-        tracing::warn!(connections = tasks.len(), "closed connections whose requests did not end in time");
+        tracing::warn!(
+            connections = tasks.len(),
+            "closed connections whose requests did not end in time"
+        );
         tasks.shutdown().await;
     }
 }
@@ -80,11 +85,14 @@ async fn accept(listener: &Socket) -> (Stream, SocketAddr) {
     }
 }
 
-/// Whether the peer disconnected before it was accepted. Such an error does not affect later connections.
+/// Whether the peer disconnected before it was accepted. Such an error does not affect later
+/// connections.
 fn concerns_one_connection(error: &io::Error) -> bool {
     matches!(
         error.kind(),
-        io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset
+        io::ErrorKind::ConnectionRefused
+            | io::ErrorKind::ConnectionAborted
+            | io::ErrorKind::ConnectionReset
     )
 }
 

@@ -1,8 +1,8 @@
 //! A connection from its first byte to its last, for HTTP/1 and HTTP/2.
 //!
-//! Guarantees: a peer cannot occupy it without sending a request (deadlines for the preface and for HTTP/1 heads). The
-//! known floods of HTTP/2 end it (limits below). When the server drains, it answers the requests in progress, and
-//! refuses new ones (GOAWAY).
+//! Guarantees: a peer cannot occupy it without sending a request (deadlines for the preface and for
+//! HTTP/1 heads). The known floods of HTTP/2 end it (limits below). When the server drains, it
+//! answers the requests in progress, and refuses new ones (GOAWAY).
 
 pub(crate) mod account;
 pub(crate) mod activity;
@@ -42,39 +42,41 @@ use crate::served_apis::ServedApis;
 use crate::socket::Stream;
 use crate::wake_queue::Queueable;
 
-/// Largest header list in bytes, as HTTP/2 counts it. Also the most that HTTP/1 buffers before the end of a head.
+/// Largest header list in bytes, as HTTP/2 counts it. Also the most that HTTP/1 buffers before the
+/// end of a head.
 const HEADERS_BYTES_MAX: u32 = 16 * 1024;
 
 /// Buffer size of an HTTP/1 connection. A larger head is refused.
 const HTTP1_BUFFER_BYTES: usize = 64 * 1024;
 
-/// Flow-control window of a stream, and of a connection: one largest request, and space for the start of the next.
-/// Requests are read at once, so this limits memory, not throughput.
+/// Flow-control window of a stream, and of a connection: one largest request, and space for the
+/// start of the next. Requests are read at once, so this limits memory, not throughput.
 const WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 
 /// Maximum number of bytes of a response that wait for the network.
 const SEND_BUFFER_BYTES: usize = 512 * 1024;
 
-/// Longest idle time of an HTTP/1 connection. It is longer than that of load balancers and client pools: a member that
-/// closes first loses a request that the client sends at that moment.
+/// Longest idle time of an HTTP/1 connection. It is longer than that of load balancers and client
+/// pools: a member that closes first loses a request that the client sends at that moment.
 const REST_MAX: Duration = Duration::from_secs(2 * 3600);
 
 /// Write buffer of an idle connection in bytes.
 const RESTING_BYTES: usize = 8 * 1024;
 
-/// Maximum number of concurrent streams of a connection, even if the options allow more. Each occupies memory before
-/// its client is authenticated.
+/// Maximum number of concurrent streams of a connection, even if the options allow more. Each
+/// occupies memory before its client is authenticated.
 const STREAMS_MAX: u32 = 65_536;
 
-/// The same while authentication is on, if the options have no limit. All streams of a connection end together, and other
-/// tenants wait meanwhile.
+/// The same while authentication is on, if the options have no limit. All streams of a connection
+/// end together, and other tenants wait meanwhile.
 const TENANT_STREAMS_MAX: u32 = 8192;
 
-/// Maximum number of streams that a client may open and reset before they are served (rapid reset, CVE-2023-44487).
+/// Maximum number of streams that a client may open and reset before they are served (rapid reset,
+/// CVE-2023-44487).
 const RESET_STREAMS_MAX: usize = 20;
 
-/// Maximum number of streams that the server resets for a client's errors before it closes the connection
-/// (CVE-2025-8671).
+/// Maximum number of streams that the server resets for a client's errors before it closes the
+/// connection (CVE-2025-8671).
 const LOCAL_RESETS_MAX: usize = 1024;
 
 /// Serves connections. Cheap to clone.
@@ -97,7 +99,11 @@ impl Connections {
         let requests = Requests(TaskTracker::new());
         requests.0.close();
         let mut builder = auto::Builder::new(requests.clone());
-        builder.http1().timer(TokioTimer::new()).header_read_timeout(REST_MAX).max_buf_size(HTTP1_BUFFER_BYTES);
+        builder
+            .http1()
+            .timer(TokioTimer::new())
+            .header_read_timeout(REST_MAX)
+            .max_buf_size(HTTP1_BUFFER_BYTES);
         builder
             .http2()
             .timer(TokioTimer::new())
@@ -110,7 +116,8 @@ impl Connections {
             .max_local_error_reset_streams(LOCAL_RESETS_MAX)
             .keep_alive_interval(options.ping_after)
             .keep_alive_timeout(options.ping_timeout);
-        let (head_deadline, audit) = (options.head_deadline, options.audit.clone());
+        let head_deadline = options.head_deadline;
+        let audit = options.audit.clone();
         Self {
             builder,
             requests,
@@ -126,7 +133,11 @@ impl Connections {
 
     /// Sets the TLS acceptor, if the port uses TLS, and the APIs that it serves.
     pub(crate) fn at(self, tls: Option<Acceptor>, apis: ServedApis) -> Self {
-        Self { router: self.router.serving(apis), tls, ..self }
+        Self {
+            router: self.router.serving(apis),
+            tls,
+            ..self
+        }
     }
 
     /// Serves a connection from `address` to its end.
@@ -142,14 +153,20 @@ impl Connections {
         };
         match (stream, self.tls.clone()) {
             (Stream::Unix(stream), None) => self.serve_plain(stream, caller).await,
-            (Stream::Unix(stream), Some(tls)) => self.serve_secured(&tls, tls.accept(stream), address, caller).await,
+            (Stream::Unix(stream), Some(tls)) => {
+                self.serve_secured(&tls, tls.accept(stream), address, caller)
+                    .await
+            }
             (Stream::Tcp(mut stream), tls) => {
-                // Nagle's algorithm would delay small answers until the last one is acknowledged: 40 ms per request.
+                // Nagle's algorithm would delay small answers until the last one is acknowledged:
+                // 40 ms per request.
                 if let Err(error) = stream.set_nodelay(true) {
                     tracing::debug!(%error, "a connection ended before it began");
                     return;
                 }
-                let Some(tls) = tls else { return self.serve_plain(stream, caller).await };
+                let Some(tls) = tls else {
+                    return self.serve_plain(stream, caller).await;
+                };
                 let handshake = async {
                     protocol_sniff::refuse_plain(&mut stream).await?;
                     tls.accept(stream).await
@@ -159,12 +176,17 @@ impl Connections {
         }
     }
 
-    async fn serve_plain(mut self, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, caller: Caller) {
+    async fn serve_plain(
+        mut self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        caller: Caller,
+    ) {
         self.router = self.router.to(caller);
         self.serve_stream(stream).await;
     }
 
-    /// Serves a connection with TLS. The handshake has the same deadline as the first bytes of a request.
+    /// Serves a connection with TLS. The handshake has the same deadline as the first bytes of a
+    /// request.
     async fn serve_secured<S>(
         mut self,
         tls: &Acceptor,
@@ -184,7 +206,9 @@ impl Connections {
                 self.router = self.router.to(caller.over_tls(tls.user_of(&stream)));
                 self.serve_stream(stream).await;
             }
-            Ok(Err(error)) => self.handshake_warnings.warn("client", Some(address), &error),
+            Ok(Err(error)) => self
+                .handshake_warnings
+                .warn("client", Some(address), &error),
             Err(_) => tracing::debug!("a TLS handshake took too long"),
         }
     }
@@ -209,10 +233,15 @@ impl Connections {
         opened: protocol_sniff::Opened<impl AsyncRead + AsyncWrite + Unpin + Send + 'static>,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         if !self.has_stream_limit && self.router.needs_authentication() {
-            self.builder.http2().max_concurrent_streams(TENANT_STREAMS_MAX);
+            self.builder
+                .http2()
+                .max_concurrent_streams(TENANT_STREAMS_MAX);
         }
         let (stream, cork) = cork(opened, RESTING_BYTES);
-        let mut connection = pin!(self.builder.serve_connection(TokioIo::new(stream), self.router));
+        let mut connection = pin!(
+            self.builder
+                .serve_connection(TokioIo::new(stream), self.router)
+        );
         let served = async {
             tokio::select! {
                 biased;
@@ -230,7 +259,8 @@ impl Connections {
     }
 }
 
-/// Runs the tasks that hyper starts beside a connection: HTTP/2 requests. They can outlive the connection for a moment.
+/// Runs the tasks that hyper starts beside a connection: HTTP/2 requests. They can outlive the
+/// connection for a moment.
 #[derive(Clone, Debug)]
 struct Requests(TaskTracker);
 

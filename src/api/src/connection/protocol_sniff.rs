@@ -1,10 +1,12 @@
 //! Reads the first bytes of a connection, with a deadline, to distinguish HTTP/1 from HTTP/2.
 //!
-//! hyper's own detection has no deadline, so a client could occupy a connection with a single byte. This code closes a
-//! connection that sends nothing, or only a part of HTTP/2's preface. hyper then reads the same bytes again. On a TLS
-//! port, plain HTTP gets an explanation. Later request heads over HTTP/1 have a deadline too (`head_deadline.rs`).
+//! hyper's own detection has no deadline, so a client could occupy a connection with a single byte.
+//! This code closes a connection that sends nothing, or only a part of HTTP/2's preface. hyper then
+//! reads the same bytes again. On a TLS port, plain HTTP gets an explanation. Later request heads
+//! over HTTP/1 have a deadline too (`head_deadline.rs`).
 //!
-//! The HTTP libraries parse as long as bytes arrive, also if the bytes complete no request. So the reads yield to other tasks.
+//! The HTTP libraries parse as long as bytes arrive, also if the bytes complete no request. So the
+//! reads yield to other tasks.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -31,7 +33,8 @@ const READ_BYTES: usize = 4096;
 const TURN: Duration = Duration::from_millis(2);
 
 /// etcd's answer to plain HTTP on a TLS port. Without it, curl would report unintelligible bytes.
-const WITHOUT_TLS: &[u8] = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
+const WITHOUT_TLS: &[u8] =
+    b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
 /// A connection whose first bytes were inspected, and are still to be read.
 #[derive(Debug)]
@@ -50,8 +53,8 @@ pub(crate) struct Opened<S> {
     stream: S,
 }
 
-/// Reads until `stream` has sent the whole preface of HTTP/2, or something else. Each request head over HTTP/1 has the
-/// same `deadline`.
+/// Reads until `stream` has sent the whole preface of HTTP/2, or something else. Each request head
+/// over HTTP/1 has the same `deadline`.
 ///
 /// # Errors
 ///
@@ -61,9 +64,17 @@ pub(crate) async fn open<S: AsyncRead + Unpin>(
     deadline: Duration,
     activity: Activity,
 ) -> io::Result<Opened<S>> {
-    let opened = timeout(deadline, read_head(stream)).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
-    let head_deadline = opened.repair.is_none().then(|| HeadDeadline::new(activity, deadline));
-    Ok(Opened { head_deadline, ..opened })
+    let opened = timeout(deadline, read_head(stream))
+        .await
+        .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+    let head_deadline = opened
+        .repair
+        .is_none()
+        .then(|| HeadDeadline::new(activity, deadline));
+    Ok(Opened {
+        head_deadline,
+        ..opened
+    })
 }
 
 async fn read_head<S: AsyncRead + Unpin>(mut stream: S) -> io::Result<Opened<S>> {
@@ -77,11 +88,19 @@ async fn read_head<S: AsyncRead + Unpin>(mut stream: S) -> io::Result<Opened<S>>
     }
     let repair = (head == *PREFACE).then(Box::default);
     let frame_limit = repair.is_some().then(FrameLimit::default);
-    Ok(Opened { head, unread: 0..filled, repair, frame_limit, head_deadline: None, reading_since: None, stream })
+    Ok(Opened {
+        head,
+        unread: 0..filled,
+        repair,
+        frame_limit,
+        head_deadline: None,
+        reading_since: None,
+        stream,
+    })
 }
 
-/// Answers a client that sends plain HTTP to a TLS port, and leaves other connections untouched. HTTP begins with a
-/// capital letter, TLS never does.
+/// Answers a client that sends plain HTTP to a TLS port, and leaves other connections untouched.
+/// HTTP begins with a capital letter, TLS never does.
 ///
 /// # Errors
 ///
@@ -96,12 +115,19 @@ pub(crate) async fn refuse_plain(stream: &mut TcpStream) -> io::Result<()> {
     let _ = stream.try_read(&mut [0; 4096]);
     stream.write_all(WITHOUT_TLS).await?;
     stream.shutdown().await?;
-    Err(io::Error::new(io::ErrorKind::InvalidData, "the client sent plain HTTP to a TLS port"))
+    Err(io::Error::new(
+        io::ErrorKind::InvalidData,
+        "the client sent plain HTTP to a TLS port",
+    ))
 }
 
 impl<S: AsyncRead + Unpin> Opened<S> {
     /// Reads the bytes after the first ones.
-    fn poll_read_on(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read_on(
+        &mut self,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         while let Some(repair) = &mut self.repair {
             if repair.read(buf) || buf.remaining() == 0 {
                 return Poll::Ready(Ok(()));
@@ -120,11 +146,16 @@ impl<S: AsyncRead + Unpin> Opened<S> {
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Opened<S> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         if self.unread.is_empty() {
             let since = self.reading_since.take();
             if since.is_some_and(|since| since.elapsed() >= TURN) {
-                // Unlike a plain wake, this lets the runtime poll the sockets of other connections first.
+                // Unlike a plain wake, this lets the runtime poll the sockets of other connections
+                // first.
                 ready!(pin!(yield_now()).poll(cx));
             }
             let before = buf.filled().len();
@@ -132,7 +163,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for Opened<S> {
             self.reading_since = read.is_ready().then(|| since.unwrap_or_else(Instant::now));
             if let Some(limit) = &mut self.frame_limit {
                 // A read that fails must return no bytes.
-                limit.receive(&buf.filled()[before..]).inspect_err(|_| buf.set_filled(before))?;
+                limit
+                    .receive(&buf.filled()[before..])
+                    .inspect_err(|_| buf.set_filled(before))?;
             }
             return match &mut self.head_deadline {
                 Some(head_deadline) if read.is_pending() => head_deadline.poll_late(cx),
@@ -152,7 +185,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for Opened<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Opened<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 
@@ -205,10 +242,18 @@ mod tests {
 
     #[tokio::test]
     async fn nothing_is_lost_wherever_the_bytes_are_cut() {
-        for text in [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\nand settings"[..], b"PUT /v1/kv HTTP/1.1\r\n\r\n", b"G"] {
+        for text in [
+            &b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\nand settings"[..],
+            b"PUT /v1/kv HTTP/1.1\r\n\r\n",
+            b"G",
+        ] {
             for cut in 0..=text.len() {
                 let parts = [&text[..cut], &text[cut..]];
-                assert_eq!(read_through(&parts).await.expect("a connection"), text, "cut at {cut}");
+                assert_eq!(
+                    read_through(&parts).await.expect("a connection"),
+                    text,
+                    "cut at {cut}"
+                );
             }
         }
     }
@@ -216,7 +261,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_burst_of_settings_or_goaways_ends_the_connection_wherever_the_bytes_are_cut() {
         let settings = [0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 4, 0, 0, 1, 0];
-        let goaway = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0];
+        let goaway = [
+            0, 0, 8, 7, 0, 0, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0,
+        ];
         // Its payload looks like such a frame.
         let data = [&[0, 0, 15, 0, 0, 0, 0, 0, 1][..], &settings].concat();
         for frame in [&settings[..], &goaway] {
@@ -234,7 +281,9 @@ mod tests {
     async fn endless_bytes_let_other_tasks_run() {
         // This stream is always ready, and does not use up the budget of its task.
         let zeros = tokio::task::unconstrained(async {
-            let mut opened = open(tokio::io::repeat(b'0'), DEADLINE, Activity::default()).await.expect("a connection");
+            let mut opened = open(tokio::io::repeat(b'0'), DEADLINE, Activity::default())
+                .await
+                .expect("a connection");
             let other = tokio::spawn(async {});
             for _ in 0..1000 {
                 opened.read_exact(&mut [0; 64]).await.expect("bytes");
@@ -250,7 +299,9 @@ mod tests {
 
     #[tokio::test]
     async fn hanging_up_inside_the_preface_is_an_end() {
-        let error = read_through(&[b"PRI * HT"]).await.expect_err("half a preface");
+        let error = read_through(&[b"PRI * HT"])
+            .await
+            .expect_err("half a preface");
         assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
     }
 
@@ -260,7 +311,9 @@ mod tests {
             let (mut client, server) = tokio::io::duplex(1024);
             client.write_all(text).await.expect("a write");
             let begun = tokio::time::Instant::now();
-            let error = open(server, DEADLINE, Activity::default()).await.expect_err("nothing more comes");
+            let error = open(server, DEADLINE, Activity::default())
+                .await
+                .expect_err("nothing more comes");
             assert_eq!(error.kind(), io::ErrorKind::TimedOut);
             assert_eq!(begun.elapsed(), DEADLINE);
         }

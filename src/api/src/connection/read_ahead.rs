@@ -1,7 +1,8 @@
 //! The body of a stream of requests over HTTP/2, read ahead by a task of its own.
 //!
-//! A stream handles no requests while its client reads no answers. Each unread frame then keeps a whole buffer of the HTTP/2 library, and flow
-//! control counts only its payload. So the task copies all frames at once, into memory that counts in the pool of the request.
+//! A stream handles no requests while its client reads no answers. Each unread frame then keeps a
+//! whole buffer of the HTTP/2 library, and flow control counts only its payload. So the task copies
+//! all frames at once, into memory that counts in the pool of the request.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -52,20 +53,31 @@ impl ReadAhead {
     where
         B: Body<Data = Bytes, Error: Into<BoxError> + Send> + Send + Unpin + 'static,
     {
-        let received = Received { bytes: VecDeque::new(), share, is_over: false, error: None, reader: None };
+        let received = Received {
+            bytes: VecDeque::new(),
+            share,
+            is_over: false,
+            error: None,
+            reader: None,
+        };
         let received = Arc::new(Mutex::new(received));
         let of_task = Arc::clone(&received);
         let task = tokio::spawn(async move {
             loop {
                 let frame = body.frame().await;
-                let is_open = of_task.lock().add(frame.map(|frame| frame.map_err(Into::into)));
+                let is_open = of_task
+                    .lock()
+                    .add(frame.map(|frame| frame.map_err(Into::into)));
                 if !is_open {
                     return;
                 }
                 consume_budget().await;
             }
         });
-        Self { received, _task: AbortOnDropHandle::new(task) }
+        Self {
+            received,
+            _task: AbortOnDropHandle::new(task),
+        }
     }
 }
 
@@ -74,7 +86,8 @@ impl Received {
     fn add(&mut self, frame: Option<Result<Frame<Bytes>, BoxError>>) -> bool {
         match frame {
             Some(Ok(frame)) => {
-                self.bytes.extend(frame.data_ref().map_or(&[][..], Bytes::as_ref));
+                self.bytes
+                    .extend(frame.data_ref().map_or(&[][..], Bytes::as_ref));
                 if self.bytes.len() > BYTES_MAX || !self.share.resize(self.bytes.capacity()) {
                     self.clear();
                     (self.is_over, self.error) = (true, Some(too_many_requests().into()));
@@ -98,7 +111,10 @@ impl Body for ReadAhead {
     type Data = Bytes;
     type Error = BoxError;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let mut received = self.received.lock();
         let (first, _) = received.bytes.as_slices();
         let data = Bytes::copy_from_slice(&first[..first.len().min(FRAME_BYTES_MAX)]);
@@ -153,6 +169,13 @@ mod tests {
     async fn a_stream_fails_if_too_many_bytes_wait() {
         let frames = |more| vec![Bytes::from(vec![0; BYTES_MAX]), Bytes::from(vec![0; more])];
         assert!(read_ahead(frames(0)).await.collect().await.is_ok());
-        assert!(read_ahead(frames(1)).await.frame().await.expect("an error").is_err());
+        assert!(
+            read_ahead(frames(1))
+                .await
+                .frame()
+                .await
+                .expect("an error")
+                .is_err()
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! Limit of the memory for incomplete requests in one pool (`account.rs`). A request occupies some from its first header
-//! on, and a client can begin many, over many connections, before it authenticates.
+//! Limit of the memory for incomplete requests in one pool (`account.rs`). A request occupies some
+//! from its first header on, and a client can begin many, over many connections, before it
+//! authenticates.
 //!
 //! The requests of a pool also share a pace for the messages that take long to decode.
 
@@ -19,8 +20,8 @@ use thiserror::Error;
 use crate::connection::account::Anonymous;
 use crate::user_pace::{Pace, Paces};
 
-/// Maximum number of bytes of one pool: enough for 16,000 gRPC calls that wait for their first message, or for 80
-/// half-received messages of the largest size.
+/// Maximum number of bytes of one pool: enough for 16,000 gRPC calls that wait for their first
+/// message, or for 80 half-received messages of the largest size.
 const BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// Bytes that a request occupies before its body arrives.
@@ -54,7 +55,8 @@ pub(crate) struct MemoryShare {
     in_total: Option<MemoryReservation>,
 }
 
-/// The body of an HTTP request. It counts until it is dropped, and fails with [`RequestMemoryExceeded`] at the limit.
+/// The body of an HTTP request. It counts until it is dropped, and fails with
+/// [`RequestMemoryExceeded`] at the limit.
 #[derive(Debug)]
 pub(crate) struct CountedBody<B> {
     body: B,
@@ -81,15 +83,22 @@ impl RequestMemoryExceeded {
     }
 }
 
-/// Reads a body of at most `bytes_max` bytes. Copies its pieces at once, because each piece keeps a whole buffer of the connection in memory.
+/// Reads a body of at most `bytes_max` bytes. Copies its pieces at once, because each piece keeps a
+/// whole buffer of the connection in memory.
 ///
 /// # Errors
 ///
 /// The error of the body, or a [`LengthLimitError`](http_body_util::LengthLimitError).
-pub async fn whole_body(body: axum::body::Body, bytes_max: usize) -> Result<Bytes, Box<dyn StdError + Send + Sync>> {
-    let (mut body, mut whole) = (Limited::new(body, bytes_max), Vec::new());
+pub async fn whole_body(
+    body: axum::body::Body,
+    bytes_max: usize,
+) -> Result<Bytes, Box<dyn StdError + Send + Sync>> {
+    let mut body = Limited::new(body, bytes_max);
+    let mut whole = Vec::new();
     while let Some(frame) = body.frame().await {
-        let Ok(piece) = frame?.into_data() else { continue };
+        let Ok(piece) = frame?.into_data() else {
+            continue;
+        };
         if whole.is_empty() && body.is_end_stream() {
             return Ok(piece);
         }
@@ -100,19 +109,32 @@ pub async fn whole_body(body: axum::body::Body, bytes_max: usize) -> Result<Byte
 
 impl Default for Shared {
     fn default() -> Self {
-        Self { bytes: AtomicUsize::new(0), pace: Paces::default().of(""), total: None }
+        Self {
+            bytes: AtomicUsize::new(0),
+            pace: Paces::default().of(""),
+            total: None,
+        }
     }
 }
 
 impl RequestMemory {
     /// A pool that also counts in `total`.
     pub(crate) fn within(total: &MemoryBudget) -> Self {
-        Self { shared: Arc::new(Shared { total: Some(total.clone()), ..Shared::default() }), anonymous: None }
+        Self {
+            shared: Arc::new(Shared {
+                total: Some(total.clone()),
+                ..Shared::default()
+            }),
+            anonymous: None,
+        }
     }
 
     /// The same pool for one request.
     pub(crate) fn of_request(&self, anonymous: Option<Arc<Anonymous>>) -> Self {
-        Self { shared: Arc::clone(&self.shared), anonymous }
+        Self {
+            shared: Arc::clone(&self.shared),
+            anonymous,
+        }
     }
 
     /// Whether a request uses the pool.
@@ -122,7 +144,11 @@ impl RequestMemory {
 
     /// An empty share.
     pub(crate) fn share(&self) -> MemoryShare {
-        MemoryShare { all: self.clone(), bytes: 0, in_total: self.shared.total.as_ref().map(MemoryBudget::reservation) }
+        MemoryShare {
+            all: self.clone(),
+            bytes: 0,
+            in_total: self.shared.total.as_ref().map(MemoryBudget::reservation),
+        }
     }
 
     /// The share of a new call; `None` at the limit.
@@ -144,27 +170,50 @@ impl MemoryShare {
         Arc::clone(&self.all.shared.pace)
     }
 
-    /// Records the size of a buffer that never shrinks. Returns whether the pool is within its limit.
+    /// Records the size of a buffer that never shrinks. Returns whether the pool is within its
+    /// limit.
     pub(crate) fn grow_to(&mut self, bytes: usize) -> bool {
         self.resize(self.bytes.max(bytes))
     }
 
-    /// Records the received bytes of an incomplete message. Returns whether the pool is within its limit.
+    /// Records the received bytes of an incomplete message. Returns whether the pool is within its
+    /// limit.
     pub(crate) fn resize(&mut self, bytes: usize) -> bool {
-        if let Some(of_user) = self.all.anonymous.as_deref().and_then(Anonymous::requests_of_user) {
-            self.all.shared.bytes.fetch_sub(std::mem::take(&mut self.bytes), Ordering::Relaxed);
+        if let Some(of_user) = self
+            .all
+            .anonymous
+            .as_deref()
+            .and_then(Anonymous::requests_of_user)
+        {
+            self.all
+                .shared
+                .bytes
+                .fetch_sub(std::mem::take(&mut self.bytes), Ordering::Relaxed);
             (self.all, self.in_total) = (of_user, None);
         }
         let before = std::mem::replace(&mut self.bytes, bytes);
         if bytes <= before {
-            self.all.shared.bytes.fetch_sub(before - bytes, Ordering::Relaxed);
-            self.in_total.iter_mut().for_each(|in_total| in_total.shrink(before - bytes));
+            self.all
+                .shared
+                .bytes
+                .fetch_sub(before - bytes, Ordering::Relaxed);
+            self.in_total
+                .iter_mut()
+                .for_each(|in_total| in_total.shrink(before - bytes));
             return true;
         }
         let more = bytes - before;
-        let fits_in_total = self.in_total.as_mut().is_none_or(|in_total| in_total.grow(more).is_ok());
-        (self.all.shared.bytes.fetch_add(more, Ordering::Relaxed) + more <= BYTES_MAX && fits_in_total)
-            || self.all.anonymous.as_ref().is_some_and(|anonymous| anonymous.has_pass_for(bytes))
+        let fits_in_total = self
+            .in_total
+            .as_mut()
+            .is_none_or(|in_total| in_total.grow(more).is_ok());
+        (self.all.shared.bytes.fetch_add(more, Ordering::Relaxed) + more <= BYTES_MAX
+            && fits_in_total)
+            || self
+                .all
+                .anonymous
+                .as_ref()
+                .is_some_and(|anonymous| anonymous.has_pass_for(bytes))
     }
 }
 
@@ -181,9 +230,13 @@ where
     type Data = Bytes;
     type Error = Box<dyn StdError + Send + Sync>;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let Self { body, share } = &mut *self;
-        // Counts the request even before any data: the server keeps it while the client sends nothing.
+        // Counts the request even before any data: the server keeps it while the client sends
+        // nothing.
         if let Some((share, _)) = share
             && !share.grow_to(CALL_BYTES)
         {
@@ -195,7 +248,11 @@ where
             None => return Poll::Ready(None),
         };
         if let (Some((share, begun)), Some(data)) = (share, frame.data_ref()) {
-            let kept = if begun.elapsed() <= ARRIVAL_DEADLINE { share.bytes } else { CALL_BYTES };
+            let kept = if begun.elapsed() <= ARRIVAL_DEADLINE {
+                share.bytes
+            } else {
+                CALL_BYTES
+            };
             if !share.resize(kept + data.len()) {
                 return Poll::Ready(Some(Err(RequestMemoryExceeded.into())));
             }
@@ -236,11 +293,27 @@ mod tests {
         let memory = RequestMemory::default();
         memory.shared.bytes.store(before, Ordering::Relaxed);
         let body = |bytes: usize| memory.counted(Full::new(Bytes::from(vec![7; bytes])));
-        assert_eq!(body(CALL_BYTES).collect().await.expect("a body").to_bytes().len(), CALL_BYTES);
-        let error = body(2 * CALL_BYTES).collect().await.expect_err("more than the limit");
+        assert_eq!(
+            body(CALL_BYTES)
+                .collect()
+                .await
+                .expect("a body")
+                .to_bytes()
+                .len(),
+            CALL_BYTES
+        );
+        let error = body(2 * CALL_BYTES)
+            .collect()
+            .await
+            .expect_err("more than the limit");
         assert!(RequestMemoryExceeded::is_cause_of(&axum::Error::new(error)));
-        assert!(!RequestMemoryExceeded::is_cause_of(&std::io::Error::other("another")));
-        assert_eq!(body(0).collect().await.expect("no body").to_bytes().len(), 0);
+        assert!(!RequestMemoryExceeded::is_cause_of(&std::io::Error::other(
+            "another"
+        )));
+        assert_eq!(
+            body(0).collect().await.expect("no body").to_bytes().len(),
+            0
+        );
         assert_eq!(memory.shared.bytes.load(Ordering::Relaxed), before);
     }
 

@@ -1,7 +1,8 @@
-//! Limit of the memory that answers occupy in one pool (`account.rs`). A client can read its answers slowly or
-//! never, and keep idle streams and watchers open.
+//! Limit of the memory that answers occupy in one pool (`account.rs`). A client can read its
+//! answers slowly or never, and keep idle streams and watchers open.
 //!
-//! Large messages of streams get half of the limit, and wait for it. So they end no stream, and cause no refusal.
+//! Large messages of streams get half of the limit, and wait for it. So they end no stream, and
+//! cause no refusal.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,12 +19,12 @@ const BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Bytes that a request occupies until its answer has ended.
 const REQUEST_BYTES: usize = 8 * 1024;
 
-/// The same while authentication is on: the size of a REST watch, with its credentials and its checks.
+/// The same while authentication is on: the size of a REST watch, with its credentials and its
+/// checks.
 const TENANT_REQUEST_BYTES: usize = 20 * 1024;
 
 /// The error for a pool that has reached the limit.
-pub(crate) const LIMIT_REACHED: &str =
-    "memory limit reached: this user or address has too many requests, or does not read its answers";
+pub(crate) const LIMIT_REACHED: &str = "memory limit reached: this user or address has too many requests, or does not read its answers";
 
 /// The memory for the answers of one pool.
 #[derive(Debug)]
@@ -77,12 +78,19 @@ impl ResponseMemory {
         static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
         let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
         let large = LargeShare::new(bytes_max / 2);
-        Self { number, budget: MemoryBudget::new(bytes_max), large }
+        Self {
+            number,
+            budget: MemoryBudget::new(bytes_max),
+            large,
+        }
     }
 
     /// A pool that also counts in `total`.
     pub(crate) fn within(total: &MemoryBudget) -> Self {
-        Self { budget: MemoryBudget::new(BYTES_MAX).within(total), ..Self::default() }
+        Self {
+            budget: MemoryBudget::new(BYTES_MAX).within(total),
+            ..Self::default()
+        }
     }
 
     /// Whether anything counts in the pool.
@@ -93,7 +101,14 @@ impl ResponseMemory {
     /// Waits until the earlier large messages of the pool are admitted.
     pub(crate) async fn turn_of_large(&self) -> TurnOfLarge<'_> {
         let share = &self.large;
-        TurnOfLarge { share, _turn: share.turn.acquire().await.expect("the semaphore is never closed") }
+        TurnOfLarge {
+            share,
+            _turn: share
+                .turn
+                .acquire()
+                .await
+                .expect("the semaphore is never closed"),
+        }
     }
 
     /// A user at this address, as a reader of watches.
@@ -111,25 +126,46 @@ impl ResponseMemory {
     /// # Errors
     ///
     /// The pool has reached its limit.
-    pub(crate) fn of_request(&self, needs_authentication: bool) -> Result<MemoryReservation, Exceeded> {
+    pub(crate) fn of_request(
+        &self,
+        needs_authentication: bool,
+    ) -> Result<MemoryReservation, Exceeded> {
         let mut part = self.part();
-        part.grow(if needs_authentication { TENANT_REQUEST_BYTES } else { REQUEST_BYTES }).map(|()| part)
+        part.grow(if needs_authentication {
+            TENANT_REQUEST_BYTES
+        } else {
+            REQUEST_BYTES
+        })
+        .map(|()| part)
     }
 }
 
 impl LargeShare {
     fn new(bytes: usize) -> Self {
         let bytes_max = u32::try_from(bytes).expect("a limit of a few GiB at most");
-        Self { turn: Semaphore::new(1), free: Arc::new(Semaphore::new(bytes)), bytes_max }
+        Self {
+            turn: Semaphore::new(1),
+            free: Arc::new(Semaphore::new(bytes)),
+            bytes_max,
+        }
     }
 }
 
 impl TurnOfLarge<'_> {
-    /// Waits until the share has room for a message, or is empty. The returned bytes count until they are dropped.
+    /// Waits until the share has room for a message, or is empty. The returned bytes count until
+    /// they are dropped.
     pub(crate) async fn admit(self, encoded: Bytes) -> Bytes {
-        let bytes = u32::try_from(encoded.len()).unwrap_or(u32::MAX).min(self.share.bytes_max);
-        let part = Arc::clone(&self.share.free).acquire_many_owned(bytes).await.expect("the semaphore is never closed");
-        Bytes::from_owner(Admitted { encoded, _part: part })
+        let bytes = u32::try_from(encoded.len())
+            .unwrap_or(u32::MAX)
+            .min(self.share.bytes_max);
+        let part = Arc::clone(&self.share.free)
+            .acquire_many_owned(bytes)
+            .await
+            .expect("the semaphore is never closed");
+        Bytes::from_owner(Admitted {
+            encoded,
+            _part: part,
+        })
     }
 }
 
@@ -142,12 +178,24 @@ impl AsRef<[u8]> for Admitted {
 impl Sending {
     /// Bytes that do not count.
     pub(crate) fn free(bytes: Bytes) -> Self {
-        Self { bytes, _part: None, _with_pass: None }
+        Self {
+            bytes,
+            _part: None,
+            _with_pass: None,
+        }
     }
 
     /// Bytes that count as `part`.
-    pub(crate) fn counted(bytes: Bytes, part: MemoryReservation, with_pass: Option<Arc<Anonymous>>) -> Self {
-        Self { bytes, _part: Some(part), _with_pass: with_pass }
+    pub(crate) fn counted(
+        bytes: Bytes,
+        part: MemoryReservation,
+        with_pass: Option<Arc<Anonymous>>,
+    ) -> Self {
+        Self {
+            bytes,
+            _part: Some(part),
+            _with_pass: with_pass,
+        }
     }
 }
 
@@ -172,7 +220,11 @@ mod tests {
     #[test]
     fn an_address_has_room_for_fewer_requests_with_authentication() {
         let memory = ResponseMemory::default();
-        let room = |is_on| std::iter::from_fn(|| memory.of_request(is_on).ok()).collect::<Vec<_>>().len();
+        let room = |is_on| {
+            std::iter::from_fn(|| memory.of_request(is_on).ok())
+                .collect::<Vec<_>>()
+                .len()
+        };
         assert_eq!((room(false), room(true)), (65_537, 26_215));
     }
 }

@@ -1,11 +1,13 @@
-//! Fair shares of the connections. Authenticated connections have their own limit, below the limit of all connections. So
-//! every client finds a place to authenticate. At this limit, the tenant with the most connections loses one, from its user
-//! with the most.
+//! Fair shares of the connections. Authenticated connections have their own limit, below the limit
+//! of all connections. So every client finds a place to authenticate. At this limit, the tenant
+//! with the most connections loses one, from its user with the most.
 //!
-//! A client can get tokens for many subjects, and sometimes for many [tenants](model::Identity::tenant). So a small tenant
-//! loses no busy connection of its share. Instead, the new connection stays among the anonymous ones until a place is free.
+//! A client can get tokens for many subjects, and sometimes for many
+//! [tenants](model::Identity::tenant). So a small tenant loses no busy connection of its share.
+//! Instead, the new connection stays among the anonymous ones until a place is free.
 //!
-//! Connections whose access tokens have expired are closed before all others. Their clients may no longer belong to the tenant.
+//! Connections whose access tokens have expired are closed before all others. Their clients may no
+//! longer belong to the tenant.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, LazyLock};
@@ -17,23 +19,26 @@ use tokio::time::Instant;
 
 use crate::connection::activity::{Activity, Priority};
 
-/// Number of connections that are compared to find one to close. Comparing all for each new connection would let a client
-/// that opens many occupy the processor.
+/// Number of connections that are compared to find one to close. Comparing all for each new
+/// connection would let a client that opens many occupy the processor.
 const LOOKED_AT_MAX: usize = 64;
 
-/// Number of equal parts of the limit. A tenant within one part keeps its connections with requests in progress.
+/// Number of equal parts of the limit. A tenant within one part keeps its connections with requests
+/// in progress.
 const GUARANTEED_PARTS: usize = 32;
 
 /// Shortest time between two searches for expired connections. A search visits all connections.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Shortest time between two warnings, so that a client that keeps opening connections does not fill the log.
+/// Shortest time between two warnings, so that a client that keeps opening connections does not
+/// fill the log.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Whether the member may log another warning about a limit of connections.
 pub(crate) fn may_warn() -> bool {
-    static WARNINGS: LazyLock<DefaultDirectRateLimiter> =
-        LazyLock::new(|| RateLimiter::direct(Quota::with_period(WARNING_INTERVAL).expect("some time")));
+    static WARNINGS: LazyLock<DefaultDirectRateLimiter> = LazyLock::new(|| {
+        RateLimiter::direct(Quota::with_period(WARNING_INTERVAL).expect("some time"))
+    });
     WARNINGS.check().is_ok()
 }
 
@@ -79,9 +84,11 @@ struct Ranking<G> {
 }
 
 impl Connections {
-    /// The connection with the lowest priority among the next few; `None` if none of them may be closed.
+    /// The connection with the lowest priority among the next few; `None` if none of them may be
+    /// closed.
     pub(crate) fn least(&mut self) -> Option<u64> {
-        let (before, after) = (self.by_number.range(..self.next_look), self.by_number.range(self.next_look..));
+        let before = self.by_number.range(..self.next_look);
+        let after = self.by_number.range(self.next_look..);
         let looked_at: Vec<(&u64, &Activity)> = after.chain(before).take(LOOKED_AT_MAX).collect();
         self.next_look = looked_at.last().map_or(0, |(number, _)| **number + 1);
         least_of(looked_at.into_iter(), Activity::priority)
@@ -93,13 +100,17 @@ fn least_of<'a>(
     connections: impl Iterator<Item = (&'a u64, &'a Activity)>,
     priority: fn(&Activity) -> Option<Priority>,
 ) -> Option<u64> {
-    let candidates = connections.filter_map(|(number, activity)| Some((priority(activity)?, *number)));
+    let candidates =
+        connections.filter_map(|(number, activity)| Some((priority(activity)?, *number)));
     candidates.min().map(|(_, number)| number)
 }
 
 impl Shares {
     pub(crate) fn new(authenticated_max: usize) -> Self {
-        Self { authenticated_max, ..Self::default() }
+        Self {
+            authenticated_max,
+            ..Self::default()
+        }
     }
 
     /// Number of connections that have an owner.
@@ -110,15 +121,26 @@ impl Shares {
 
     /// Closes one of the oldest anonymous connections. Returns whether it closed one.
     pub(crate) fn close_anonymous(&mut self) -> bool {
-        let number = least_of(self.anonymous.iter().take(LOOKED_AT_MAX), Activity::anonymous_priority);
-        number.and_then(|number| self.anonymous.remove(&number)).inspect(Activity::close).is_some()
+        let number = least_of(
+            self.anonymous.iter().take(LOOKED_AT_MAX),
+            Activity::anonymous_priority,
+        );
+        number
+            .and_then(|number| self.anonymous.remove(&number))
+            .inspect(Activity::close)
+            .is_some()
     }
 
-    /// Assigns an anonymous connection to its owner. Does nothing if the connection was removed. At the limit, it closes
-    /// a connection, which can be this one. If it may close none, this connection stays among the anonymous ones.
+    /// Assigns an anonymous connection to its owner. Does nothing if the connection was removed. At
+    /// the limit, it closes a connection, which can be this one. If it may close none, this
+    /// connection stays among the anonymous ones.
     pub(crate) fn assign(&mut self, number: u64, owner: &Owner) {
-        let Some(activity) = self.anonymous.remove(&number) else { return };
-        self.change(owner, |connections| connections.by_number.insert(number, activity));
+        let Some(activity) = self.anonymous.remove(&number) else {
+            return;
+        };
+        self.change(owner, |connections| {
+            connections.by_number.insert(number, activity)
+        });
         if self.tenants.size > self.authenticated_max {
             self.close_expired();
         }
@@ -127,7 +149,8 @@ impl Shares {
         }
         let Some(Owner { user, .. }) = self.close_one_for(owner) else {
             let activity = self.change(owner, |connections| connections.by_number.remove(&number));
-            self.anonymous.extend(activity.map(|activity| (number, activity)));
+            self.anonymous
+                .extend(activity.map(|activity| (number, activity)));
             self.waiting.insert(number, owner.clone());
             return;
         };
@@ -141,44 +164,77 @@ impl Shares {
 
     /// Moves a connection to another owner. Does nothing if the connection was removed.
     pub(crate) fn pass_on(&mut self, number: u64, old: &Owner, new: &Owner) {
-        if let Some(activity) = self.change(old, |connections| connections.by_number.remove(&number)) {
-            self.change(new, |connections| connections.by_number.insert(number, activity));
+        if let Some(activity) =
+            self.change(old, |connections| connections.by_number.remove(&number))
+        {
+            self.change(new, |connections| {
+                connections.by_number.insert(number, activity)
+            });
         } else if let Some(owner) = self.waiting.get_mut(&number) {
             *owner = new.clone();
         }
     }
 
-    /// Closes all connections whose access tokens have expired, unless the last search was a moment ago.
+    /// Closes all connections whose access tokens have expired, unless the last search was a moment
+    /// ago.
     fn close_expired(&mut self) {
-        if self.searched_at.is_some_and(|at| at.elapsed() < SEARCH_INTERVAL) {
+        if self
+            .searched_at
+            .is_some_and(|at| at.elapsed() < SEARCH_INTERVAL)
+        {
             return;
         }
         self.searched_at = Some(Instant::now());
-        let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        let now_ms = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_millis();
         let mut expired = Vec::new();
         for (tenant, users) in &self.tenants.groups {
             for (user, connections) in &users.groups {
-                let numbers =
-                    connections.by_number.iter().filter(|(_, activity)| u128::from(activity.expires_at_ms()) <= now_ms);
-                let owner = || Owner { tenant: Arc::clone(tenant), user: Arc::clone(user) };
+                let numbers = connections
+                    .by_number
+                    .iter()
+                    .filter(|(_, activity)| u128::from(activity.expires_at_ms()) <= now_ms);
+                let owner = || Owner {
+                    tenant: Arc::clone(tenant),
+                    user: Arc::clone(user),
+                };
                 expired.extend(numbers.map(|(number, _)| (*number, owner())));
             }
         }
         for (number, owner) in expired {
-            self.change(&owner, |connections| connections.by_number.remove(&number).inspect(Activity::close));
+            self.change(&owner, |connections| {
+                connections
+                    .by_number
+                    .remove(&number)
+                    .inspect(Activity::close)
+            });
         }
     }
 
-    /// Closes an idle connection of the largest share. If it has none and exceeds its guaranteed part, closes its newest one. So the
-    /// old streams of a user stay, also if its clients connect again and again. Returns the owner of the closed connection.
+    /// Closes an idle connection of the largest share. If it has none and exceeds its guaranteed
+    /// part, closes its newest one. So the old streams of a user stay, also if its clients connect
+    /// again and again. Returns the owner of the closed connection.
     fn close_one_for(&mut self, newcomer: &Owner) -> Option<Owner> {
         let (tenant, users) = self.tenants.largest(&newcomer.tenant)?;
         let is_large = users.size > self.authenticated_max / GUARANTEED_PARTS;
-        let largest = Owner { tenant, user: users.largest(&newcomer.user)?.0 };
+        let largest = Owner {
+            tenant,
+            user: users.largest(&newcomer.user)?.0,
+        };
         self.change(&largest, |connections| {
-            let newest = connections.by_number.keys().next_back().copied().filter(|_| is_large);
+            let newest = connections
+                .by_number
+                .keys()
+                .next_back()
+                .copied()
+                .filter(|_| is_large);
             let number = connections.least().or(newest)?;
-            connections.by_number.remove(&number).map(|activity| activity.close())
+            connections
+                .by_number
+                .remove(&number)
+                .map(|activity| activity.close())
         })?;
         Some(largest)
     }
@@ -198,14 +254,17 @@ impl Shares {
     }
 
     fn change<T>(&mut self, owner: &Owner, change: impl FnOnce(&mut Connections) -> T) -> T {
-        self.tenants.change(&owner.tenant, |users| users.change(&owner.user, change))
+        self.tenants
+            .change(&owner.tenant, |users| users.change(&owner.user, change))
     }
 }
 
 impl<G: Group> Ranking<G> {
     fn change<T>(&mut self, name: &Arc<str>, change: impl FnOnce(&mut G) -> T) -> T {
         let group = self.groups.entry(Arc::clone(name)).or_default();
-        let (before, result, after) = (group.size(), change(group), group.size());
+        let before = group.size();
+        let result = change(group);
+        let after = group.size();
         self.size = self.size + after - before;
         self.by_size.remove(&(before, Arc::clone(name)));
         if after == 0 {
@@ -216,10 +275,19 @@ impl<G: Group> Ranking<G> {
         result
     }
 
-    /// The largest group. Among equally large groups, it is `preferred`, so that they do not replace each other.
+    /// The largest group. Among equally large groups, it is `preferred`, so that they do not
+    /// replace each other.
     fn largest(&self, preferred: &Arc<str>) -> Option<(Arc<str>, &G)> {
         let (size, last) = self.by_size.last()?;
-        let name = if self.groups.get(preferred).is_some_and(|group| group.size() == *size) { preferred } else { last };
+        let name = if self
+            .groups
+            .get(preferred)
+            .is_some_and(|group| group.size() == *size)
+        {
+            preferred
+        } else {
+            last
+        };
         Some((Arc::clone(name), self.groups.get(name)?))
     }
 }

@@ -1,6 +1,7 @@
-//! The part of a request's body that its handler has not read. HTTP/2 allows an answer before the end of the request.
-//! But curl 7.88 and other clients treat that as a stream error, and lose the answer. With HTTP/1.1, an unread rest ends the
-//! connection, and the client's next request fails. So the server reads a small rest first.
+//! The part of a request's body that its handler has not read. HTTP/2 allows an answer before the
+//! end of the request. But curl 7.88 and other clients treat that as a stream error, and lose the
+//! answer. With HTTP/1.1, an unread rest ends the connection, and the client's next request fails.
+//! So the server reads a small rest first.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -40,14 +41,27 @@ pub(crate) struct Rest {
 /// Makes the body of a request pass on its rest.
 pub(crate) fn watched(request: Request<RequestBody>) -> (Request<Watched>, Rest) {
     let is_http1 = request.version() < Version::HTTP_2;
-    let rest = Rest { body: Arc::default(), is_http1, is_withheld: is_http1 && request.headers().contains_key(EXPECT) };
-    (request.map(|body| Watched { body: Some(body), rest: rest.clone() }), rest)
+    let rest = Rest {
+        body: Arc::default(),
+        is_http1,
+        is_withheld: is_http1 && request.headers().contains_key(EXPECT),
+    };
+    (
+        request.map(|body| Watched {
+            body: Some(body),
+            rest: rest.clone(),
+        }),
+        rest,
+    )
 }
 
 impl Rest {
-    /// Reads the rest if it is small. Otherwise, announces the end of an HTTP/1.1 connection in the headers of the `answer`.
+    /// Reads the rest if it is small. Otherwise, announces the end of an HTTP/1.1 connection in the
+    /// headers of the `answer`.
     pub(crate) async fn read(self, answer: &mut HeaderMap) {
-        let Some(mut body) = self.body.lock().take() else { return };
+        let Some(mut body) = self.body.lock().take() else {
+            return;
+        };
         let reaches_end = async {
             let mut bytes = 0;
             while bytes < BYTES_MAX && !self.is_withheld {
@@ -74,8 +88,13 @@ impl Body for Watched {
     type Data = Bytes;
     type Error = BoxError;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        self.body.as_mut().map_or(Poll::Ready(None), |body| Pin::new(body).poll_frame(cx))
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        self.body
+            .as_mut()
+            .map_or(Poll::Ready(None), |body| Pin::new(body).poll_frame(cx))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -83,6 +102,8 @@ impl Body for Watched {
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.as_ref().map_or_else(SizeHint::default, Body::size_hint)
+        self.body
+            .as_ref()
+            .map_or_else(SizeHint::default, Body::size_hint)
     }
 }

@@ -1,10 +1,10 @@
-//! Conversions from the wire to the model, with the checks that belong to the wire. If a request has several mistakes,
-//! the error is the one that etcd reports.
+//! Conversions from the wire to the model, with the checks that belong to the wire. If a request
+//! has several mistakes, the error is the one that etcd reports.
 
 use bytes::Bytes;
 use model::{
-    Compare, CompareResult, DeleteRequest, KeyRange, LeaseId, Limits, Op, Operand, PutRequest, RangeRequest, Rejection,
-    Revision, SortOrder, SortTarget, TxnRequest,
+    Compare, CompareResult, DeleteRequest, KeyRange, LeaseId, Limits, Op, Operand, PutRequest,
+    RangeRequest, Rejection, Revision, SortOrder, SortTarget, TxnRequest,
 };
 use node::{Filters, WatchRequest};
 use proto::etcdserverpb as pb;
@@ -70,11 +70,14 @@ pub(crate) fn put(wire: pb::PutRequest) -> PutRequest {
 
 /// Converts a deletion.
 pub(crate) fn delete(wire: pb::DeleteRangeRequest) -> DeleteRequest {
-    DeleteRequest { range: KeyRange::from_wire(wire.key, wire.range_end), prev_kv: wire.prev_kv }
+    DeleteRequest {
+        range: KeyRange::from_wire(wire.key, wire.range_end),
+        prev_kv: wire.prev_kv,
+    }
 }
 
-/// Converts a transaction. It is checked in etcd's order: sizes, conditions, then operations from first to last. An
-/// empty operation is refused here, because the model cannot express it.
+/// Converts a transaction. It is checked in etcd's order: sizes, conditions, then operations from
+/// first to last. An empty operation is refused here, because the model cannot express it.
 ///
 /// # Errors
 ///
@@ -85,11 +88,28 @@ pub(crate) fn txn(wire: pb::TxnRequest, limits: Limits) -> Result<TxnRequest, Re
 
 /// Converts a nested transaction. Its limit shrinks by the largest list around it.
 fn txn_within(wire: pb::TxnRequest, ops_max: usize) -> Result<TxnRequest, Rejection> {
-    let largest = wire.compare.len().max(wire.success.len()).max(wire.failure.len());
+    let largest = wire
+        .compare
+        .len()
+        .max(wire.success.len())
+        .max(wire.failure.len());
     let left = ops_max.checked_sub(largest).ok_or(Rejection::TooManyOps)?;
-    let compares = wire.compare.into_iter().map(compare).collect::<Result<_, _>>()?;
-    let ops = |wires: Vec<pb::RequestOp>| wires.into_iter().map(|wire| op(wire, left)).collect::<Result<_, _>>();
-    Ok(TxnRequest { compares, success: ops(wire.success)?, failure: ops(wire.failure)? })
+    let compares = wire
+        .compare
+        .into_iter()
+        .map(compare)
+        .collect::<Result<_, _>>()?;
+    let ops = |wires: Vec<pb::RequestOp>| {
+        wires
+            .into_iter()
+            .map(|wire| op(wire, left))
+            .collect::<Result<_, _>>()
+    };
+    Ok(TxnRequest {
+        compares,
+        success: ops(wire.success)?,
+        failure: ops(wire.failure)?,
+    })
 }
 
 fn op(wire: pb::RequestOp, ops_left: usize) -> Result<Op, Rejection> {
@@ -134,11 +154,17 @@ fn result(number: i32) -> CompareResult {
 /// Converts an operand. An operand for another target counts as missing, which means zero.
 fn operand(target: i32, given: Option<TargetUnion>) -> Operand {
     match (CompareTarget::try_from(target), given) {
-        (Ok(CompareTarget::Version), Some(TargetUnion::Version(version))) => Operand::Version(version),
+        (Ok(CompareTarget::Version), Some(TargetUnion::Version(version))) => {
+            Operand::Version(version)
+        }
         (Ok(CompareTarget::Version), _) => Operand::Version(0),
-        (Ok(CompareTarget::Create), Some(TargetUnion::CreateRevision(revision))) => Operand::Create(revision),
+        (Ok(CompareTarget::Create), Some(TargetUnion::CreateRevision(revision))) => {
+            Operand::Create(revision)
+        }
         (Ok(CompareTarget::Create), _) => Operand::Create(0),
-        (Ok(CompareTarget::Mod), Some(TargetUnion::ModRevision(revision))) => Operand::Mod(revision),
+        (Ok(CompareTarget::Mod), Some(TargetUnion::ModRevision(revision))) => {
+            Operand::Mod(revision)
+        }
         (Ok(CompareTarget::Mod), _) => Operand::Mod(0),
         (Ok(CompareTarget::Value), Some(TargetUnion::Value(value))) => Operand::Value(value),
         (Ok(CompareTarget::Value), _) => Operand::Value(Bytes::new()),

@@ -1,8 +1,9 @@
-//! Conversions from the model to the wire. Callers provide the headers. As in etcd, headers inside the answer of a
-//! transaction only have the revision.
+//! Conversions from the model to the wire. Callers provide the headers. As in etcd, headers inside
+//! the answer of a transaction only have the revision.
 
 use model::{
-    DeleteResponse, Event, EventKind, KeyValue, OpResponse, PutResponse, RangeResponse, Revision, TxnResponse,
+    DeleteResponse, Event, EventKind, KeyValue, OpResponse, PutResponse, RangeResponse, Revision,
+    TxnResponse,
 };
 use node::{Selection, WatchEvents, beside_other_tasks};
 use proto::mvccpb::event::EventType;
@@ -25,11 +26,18 @@ pub(crate) fn key_value(kv: KeyValue) -> mvccpb::KeyValue {
 
 fn key_values(kvs: Vec<KeyValue>) -> Vec<mvccpb::KeyValue> {
     let convert = |kvs: Vec<KeyValue>| kvs.into_iter().map(key_value).collect();
-    if kvs.len() > AT_ONCE { beside_other_tasks(|| convert(kvs)) } else { convert(kvs) }
+    if kvs.len() > AT_ONCE {
+        beside_other_tasks(|| convert(kvs))
+    } else {
+        convert(kvs)
+    }
 }
 
 /// Converts the answer to a read.
-pub(crate) fn range_response(header: pb::ResponseHeader, response: RangeResponse) -> pb::RangeResponse {
+pub(crate) fn range_response(
+    header: pb::ResponseHeader,
+    response: RangeResponse,
+) -> pb::RangeResponse {
     range_part(Some(header), response.kvs, response.more, response.count)
 }
 
@@ -40,17 +48,32 @@ pub(crate) fn range_part(
     more: bool,
     count: i64,
 ) -> pb::RangeResponse {
-    pb::RangeResponse { header, kvs: key_values(kvs), more, count }
+    pb::RangeResponse {
+        header,
+        kvs: key_values(kvs),
+        more,
+        count,
+    }
 }
 
 /// Converts the answer to a write.
 pub(crate) fn put_response(header: pb::ResponseHeader, response: PutResponse) -> pb::PutResponse {
-    pb::PutResponse { header: Some(header), prev_kv: response.previous.map(key_value) }
+    pb::PutResponse {
+        header: Some(header),
+        prev_kv: response.previous.map(key_value),
+    }
 }
 
 /// Converts the answer to a deletion.
-pub(crate) fn delete_response(header: pb::ResponseHeader, response: DeleteResponse) -> pb::DeleteRangeResponse {
-    pb::DeleteRangeResponse { header: Some(header), deleted: response.deleted, prev_kvs: key_values(response.previous) }
+pub(crate) fn delete_response(
+    header: pb::ResponseHeader,
+    response: DeleteResponse,
+) -> pb::DeleteRangeResponse {
+    pb::DeleteRangeResponse {
+        header: Some(header),
+        deleted: response.deleted,
+        prev_kvs: key_values(response.previous),
+    }
 }
 
 /// Converts the answer to a transaction.
@@ -65,31 +88,49 @@ pub(crate) fn txn_response(header: pb::ResponseHeader, response: TxnResponse) ->
 fn op_response(response: OpResponse) -> pb::ResponseOp {
     use pb::response_op::Response;
     let response = match response {
-        OpResponse::Range(range) => Response::ResponseRange(range_response(inner_header(range.revision), range)),
-        OpResponse::Put(put) => Response::ResponsePut(put_response(inner_header(put.revision), put)),
+        OpResponse::Range(range) => {
+            Response::ResponseRange(range_response(inner_header(range.revision), range))
+        }
+        OpResponse::Put(put) => {
+            Response::ResponsePut(put_response(inner_header(put.revision), put))
+        }
         OpResponse::Delete(delete) => {
             Response::ResponseDeleteRange(delete_response(inner_header(delete.revision), delete))
         }
-        OpResponse::Txn(txn) => Response::ResponseTxn(txn_response(inner_header(txn.revision), txn)),
+        OpResponse::Txn(txn) => {
+            Response::ResponseTxn(txn_response(inner_header(txn.revision), txn))
+        }
     };
-    pb::ResponseOp { response: Some(response) }
+    pb::ResponseOp {
+        response: Some(response),
+    }
 }
 
 fn inner_header(revision: Revision) -> pb::ResponseHeader {
-    pb::ResponseHeader { revision: revision.get(), ..Default::default() }
+    pb::ResponseHeader {
+        revision: revision.get(),
+        ..Default::default()
+    }
 }
 
 /// Converts the events for a watcher.
 pub(crate) fn events(events: &WatchEvents) -> Vec<mvccpb::Event> {
     let convert = || {
-        let converted = events.iter().map(|one| event(one, one.previous.as_ref().filter(|_| events.prev_kv)));
+        let converted = events
+            .iter()
+            .map(|one| event(one, one.previous.as_ref().filter(|_| events.prev_kv)));
         converted.collect()
     };
     let count: usize = events.selections().iter().map(Selection::len).sum();
-    if count > AT_ONCE { beside_other_tasks(convert) } else { convert() }
+    if count > AT_ONCE {
+        beside_other_tasks(convert)
+    } else {
+        convert()
+    }
 }
 
-/// Converts an event, which watchers share. `previous` is the earlier version, if the watcher has requested it.
+/// Converts an event, which watchers share. `previous` is the earlier version, if the watcher has
+/// requested it.
 pub(super) fn event(event: &Event, previous: Option<&KeyValue>) -> mvccpb::Event {
     let kind = match event.kind {
         EventKind::Put => EventType::Put,

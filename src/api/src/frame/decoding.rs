@@ -1,5 +1,5 @@
-//! Turns for decoding. An address decodes its compressed and its large messages one at a time, with pauses. tonic only gets
-//! plain messages.
+//! Turns for decoding. An address decodes its compressed and its large messages one at a time, with
+//! pauses. tonic only gets plain messages.
 
 use std::sync::Arc;
 
@@ -16,11 +16,16 @@ pub(super) const AT_ONCE_BYTES: usize = 64 * 1024;
 /// Delivers bytes when it is the turn of their message. Dropping it ends the turn.
 pub(super) type Turn = mpsc::Receiver<Result<Bytes, Status>>;
 
-/// Holds back the end of a message until its turn in `pace`. With `inflater`, `bytes` are a whole compressed message, which may
-/// inflate to `bytes_max`.
+/// Holds back the end of a message until its turn in `pace`. With `inflater`, `bytes` are a whole
+/// compressed message, which may inflate to `bytes_max`.
 ///
 /// A separate task takes the turns, because a client can stop the polls of its stream.
-pub(super) fn turn(bytes: Bytes, inflater: Option<Inflater>, bytes_max: usize, pace: Option<Arc<Pace>>) -> Turn {
+pub(super) fn turn(
+    bytes: Bytes,
+    inflater: Option<Inflater>,
+    bytes_max: usize,
+    pace: Option<Arc<Pace>>,
+) -> Turn {
     let (sender, turn) = mpsc::channel(1);
     tokio::spawn(async move {
         let plain = match &inflater {

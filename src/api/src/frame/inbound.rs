@@ -1,5 +1,6 @@
-//! The body of a gRPC request. It counts its bytes, and refuses a message that announces too many. Calls with a single
-//! request get no second one. Streams get theirs one by one, and let other tasks run in between.
+//! The body of a gRPC request. It counts its bytes, and refuses a message that announces too many.
+//! Calls with a single request get no second one. Streams get theirs one by one, and let other
+//! tasks run in between.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -28,10 +29,11 @@ pub(crate) const STREAMS: [&str; 4] = [
 ];
 
 /// The error text of grpc-go for a second request.
-const SECOND_REQUEST: &str = "cardinality violation: received multiple request messages for non-client-streaming RPC";
+const SECOND_REQUEST: &str =
+    "cardinality violation: received multiple request messages for non-client-streaming RPC";
 
-/// The body of a call from a connection or from the JSON gateway. Both have the same type, so that the services are
-/// compiled once.
+/// The body of a call from a connection or from the JSON gateway. Both have the same type, so that
+/// the services are compiled once.
 pub(crate) type CallBody = Inbound<Either<RequestBody, gateway::Messages>>;
 
 /// A request's body.
@@ -55,8 +57,9 @@ pub(crate) struct Inbound<B> {
 }
 
 impl<B> Inbound<B> {
-    /// The body of a call of `path`. Refuses messages above `message_bytes_max` or the limit of the method. Adds the
-    /// bytes to `received`, and those of the largest message to `share`, because tonic never shrinks its buffer.
+    /// The body of a call of `path`. Refuses messages above `message_bytes_max` or the limit of the
+    /// method. Adds the bytes to `received`, and those of the largest message to `share`, because
+    /// tonic never shrinks its buffer.
     pub(crate) fn new(
         body: B,
         path: &str,
@@ -81,10 +84,14 @@ impl<B> Inbound<B> {
 
     /// Accepts compressed messages.
     pub(crate) fn inflating(self, inflater: Inflater) -> Self {
-        Self { inflater: Some(inflater), ..self }
+        Self {
+            inflater: Some(inflater),
+            ..self
+        }
     }
 
-    /// Takes the received bytes up to the end of a message. Returns none of them if they have to wait.
+    /// Takes the received bytes up to the end of a message. Returns none of them if they have to
+    /// wait.
     fn take(&mut self) -> Result<Bytes, Status> {
         let was_complete = self.messages.cost > 0;
         let (used, length) = self.messages.advance(&self.rest);
@@ -95,11 +102,24 @@ impl<B> Inbound<B> {
         if !self.is_stream && (!is_all || (was_complete && used > 0)) {
             return Err(Status::internal(SECOND_REQUEST));
         }
-        let Messages { largest, is_compressed, cost, .. } = self.messages;
-        if self.share.as_mut().is_some_and(|share| !share.resize(largest)) {
+        let Messages {
+            largest,
+            is_compressed,
+            cost,
+            ..
+        } = self.messages;
+        if self
+            .share
+            .as_mut()
+            .is_some_and(|share| !share.resize(largest))
+        {
             return Err(too_many_requests());
         }
-        let piece = if is_all { std::mem::take(&mut self.rest) } else { self.rest.split_to(used) };
+        let piece = if is_all {
+            std::mem::take(&mut self.rest)
+        } else {
+            self.rest.split_to(used)
+        };
         let is_complete = cost > 0 && used > 0;
         if is_compressed && self.inflater.is_some() {
             self.compressed.extend_from_slice(&piece);
@@ -115,10 +135,14 @@ impl<B> Inbound<B> {
         Ok(Bytes::new())
     }
 
-    /// Holds back the end of a message until its turn. A stream has no turn while tonic decodes, because a client can stop its polls.
-    /// Its messages are small.
+    /// Holds back the end of a message until its turn. A stream has no turn while tonic decodes,
+    /// because a client can stop its polls. Its messages are small.
     fn wait_for_turn(&mut self, bytes: Bytes, inflater: Option<Inflater>) {
-        let pace = self.share.as_ref().filter(|_| !self.is_stream).map(MemoryShare::pace);
+        let pace = self
+            .share
+            .as_ref()
+            .filter(|_| !self.is_stream)
+            .map(MemoryShare::pace);
         self.waiting = Some(turn(bytes, inflater, self.message_bytes_max, pace));
     }
 }
@@ -130,12 +154,15 @@ where
     type Data = Bytes;
     type Error = Status;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         // tonic polls again as soon as it has decoded a single request.
         self.decoding = None;
         if let Some(turn) = &mut self.waiting {
-            let bytes =
-                ready!(turn.poll_recv(cx)).unwrap_or_else(|| Err(Status::internal("the request was not decoded")));
+            let bytes = ready!(turn.poll_recv(cx))
+                .unwrap_or_else(|| Err(Status::internal("the request was not decoded")));
             self.decoding = self.waiting.take();
             return Poll::Ready(Some(bytes.map(Frame::data)));
         }
@@ -146,9 +173,15 @@ where
         if self.rest.is_empty() {
             let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(cx)) else {
                 let is_cut = !std::mem::take(&mut self.compressed).is_empty();
-                return Poll::Ready(is_cut.then(|| Err(Status::internal("the body ends in the middle of a message"))));
+                return Poll::Ready(
+                    is_cut
+                        .then(|| Err(Status::internal("the body ends in the middle of a message"))),
+                );
             };
-            self.rest = match frame.map_err(|error| Status::from_error(error.into()))?.into_data() {
+            self.rest = match frame
+                .map_err(|error| Status::from_error(error.into()))?
+                .into_data()
+            {
                 Ok(data) => data,
                 Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
             };
@@ -158,6 +191,9 @@ where
     }
 
     fn is_end_stream(&self) -> bool {
-        self.rest.is_empty() && self.compressed.is_empty() && self.waiting.is_none() && self.body.is_end_stream()
+        self.rest.is_empty()
+            && self.compressed.is_empty()
+            && self.waiting.is_none()
+            && self.body.is_end_stream()
     }
 }

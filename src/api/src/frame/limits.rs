@@ -7,10 +7,12 @@ use tonic::Status;
 
 use crate::grpc::PREFIX_BYTES;
 
-/// Largest message in bytes of a method that needs no large ones, without its keys and its user name.
+/// Largest message in bytes of a method that needs no large ones, without its keys and its user
+/// name.
 const SMALL_BYTES_MAX: usize = 4096;
 
-/// The largest message of the method at `path`. It is below `bytes_max` for methods that keep their messages before a login.
+/// The largest message of the method at `path`. It is below `bytes_max` for methods that keep their
+/// messages before a login.
 pub(crate) fn bytes_max_of(path: &str, bytes_max: usize) -> usize {
     bytes_max.min(match path {
         "/etcdserverpb.Watch/Watch" => 2 * KEY_BYTES_MAX + SMALL_BYTES_MAX,
@@ -24,7 +26,9 @@ pub(crate) fn bytes_max_of(path: &str, bytes_max: usize) -> usize {
 
 /// The error text of grpc-go, which etcd's clients know.
 pub(super) fn too_large(bytes: usize, max: usize) -> Status {
-    Status::resource_exhausted(format!("grpc: received message larger than max ({bytes} vs. {max})"))
+    Status::resource_exhausted(format!(
+        "grpc: received message larger than max ({bytes} vs. {max})"
+    ))
 }
 
 /// The position in the sequence of messages.
@@ -41,15 +45,17 @@ pub(super) struct Messages {
     /// Received bytes of the largest message.
     pub(super) largest: usize,
     pub(super) is_compressed: bool,
-    /// Units of the task's budget that complete messages have cost. A stream pays them before its next message.
+    /// Units of the task's budget that complete messages have cost. A stream pays them before its
+    /// next message.
     pub(super) cost: usize,
 }
 
 impl Messages {
-    /// Advances by `data`, at most to the end of a message. Returns the number of these bytes, and the length of the
-    /// message if its prefix ends in them.
+    /// Advances by `data`, at most to the end of a message. Returns the number of these bytes, and
+    /// the length of the message if its prefix ends in them.
     pub(super) fn advance(&mut self, data: &[u8]) -> (usize, usize) {
-        let (mut used, mut length) = (0, 0);
+        let mut used = 0;
+        let mut length = 0;
         while used < data.len() {
             if self.missing > 0 {
                 let skipped = self.missing.min(data.len() - used);
@@ -98,7 +104,11 @@ mod tests {
                 }
             }
             assert_eq!(longest, 300, "cut at {cut}");
-            assert_eq!((messages.missing, messages.prefix_bytes, messages.incomplete), (0, 0, 0), "cut at {cut}");
+            assert_eq!(
+                (messages.missing, messages.prefix_bytes, messages.incomplete),
+                (0, 0, 0),
+                "cut at {cut}"
+            );
         }
     }
 }

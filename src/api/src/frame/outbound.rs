@@ -1,4 +1,5 @@
-//! The body of a gRPC response. It counts its bytes, and adds the large messages that tonic does not encode.
+//! The body of a gRPC response. It counts its bytes, and adds the large messages that tonic does
+//! not encode.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -26,8 +27,17 @@ impl<B> Outbound<B> {
     pub(crate) fn of(response: Response<B>, sent: Counter) -> Response<Self> {
         let is_large = response.extensions().get::<LargeAnswer>().is_some();
         // The gateway takes its lines itself.
-        let large = response.extensions().get::<LargeMessages>().filter(|large| !large.are_json()).cloned();
-        response.map(|body| Self { body, sent, is_large, large })
+        let large = response
+            .extensions()
+            .get::<LargeMessages>()
+            .filter(|large| !large.are_json())
+            .cloned();
+        response.map(|body| Self {
+            body,
+            sent,
+            is_large,
+            large,
+        })
     }
 }
 
@@ -35,10 +45,17 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Outbound<B> {
     type Data = Bytes;
     type Error = B::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let is_large = std::mem::take(&mut self.is_large);
         let mut poll = || Pin::new(&mut self.body).poll_frame(cx);
-        let polled = if is_large { beside_other_tasks(poll) } else { poll() };
+        let polled = if is_large {
+            beside_other_tasks(poll)
+        } else {
+            poll()
+        };
         let frame = match polled {
             Poll::Ready(frame) => frame,
             Poll::Pending => match self.large.as_ref().and_then(LargeMessages::take) {

@@ -21,14 +21,27 @@ use crate::methods::Method;
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 
-fn inbound(path: &str, pieces: &[&[u8]]) -> impl Body<Data = Bytes, Error = Status> + Unpin + use<> {
-    let frames: Vec<_> =
-        pieces.iter().map(|piece| Ok::<_, Status>(Frame::data(Bytes::copy_from_slice(piece)))).collect();
-    Inbound::new(StreamBody::new(futures::stream::iter(frames)), path, 1000, Counter::default(), None)
+fn inbound(
+    path: &str,
+    pieces: &[&[u8]],
+) -> impl Body<Data = Bytes, Error = Status> + Unpin + use<> {
+    let frames: Vec<_> = pieces
+        .iter()
+        .map(|piece| Ok::<_, Status>(Frame::data(Bytes::copy_from_slice(piece))))
+        .collect();
+    Inbound::new(
+        StreamBody::new(futures::stream::iter(frames)),
+        path,
+        1000,
+        Counter::default(),
+        None,
+    )
 }
 
 pub(super) fn message(length: usize) -> Vec<u8> {
-    let announced = u32::try_from(length).expect("a short message").to_be_bytes();
+    let announced = u32::try_from(length)
+        .expect("a short message")
+        .to_be_bytes();
     [&[0][..], &announced, &vec![7; length]].concat()
 }
 
@@ -38,14 +51,30 @@ fn call_of(
     path: &str,
     pieces: &[&[u8]],
 ) -> impl Body<Data = Bytes, Error = Status> + Unpin + use<> {
-    let frames: Vec<_> =
-        pieces.iter().map(|piece| Ok::<_, Status>(Frame::data(Bytes::copy_from_slice(piece)))).collect();
+    let frames: Vec<_> = pieces
+        .iter()
+        .map(|piece| Ok::<_, Status>(Frame::data(Bytes::copy_from_slice(piece))))
+        .collect();
     let body = StreamBody::new(futures::stream::iter(frames));
-    Inbound::new(body, path, 1 << 21, Counter::default(), Some(memory.share())).inflating(Inflater::new(memory.share()))
+    Inbound::new(
+        body,
+        path,
+        1 << 21,
+        Counter::default(),
+        Some(memory.share()),
+    )
+    .inflating(Inflater::new(memory.share()))
 }
 
 fn compressed(gzip: &[u8]) -> Vec<u8> {
-    [&[1][..], &u32::try_from(gzip.len()).expect("a short message").to_be_bytes(), gzip].concat()
+    [
+        &[1][..],
+        &u32::try_from(gzip.len())
+            .expect("a short message")
+            .to_be_bytes(),
+        gzip,
+    ]
+    .concat()
 }
 
 /// The compressed form of `message(length)`.
@@ -56,19 +85,29 @@ fn gzipped(length: usize, level: Compression) -> Vec<u8> {
 }
 
 async fn read(body: impl Body<Data = Bytes, Error = Status>) -> Result<Vec<u8>, Code> {
-    body.collect().await.map(|all| all.to_bytes().to_vec()).map_err(|status| status.code())
+    body.collect()
+        .await
+        .map(|all| all.to_bytes().to_vec())
+        .map_err(|status| status.code())
 }
 
 /// Polls a body until it has passed on `bytes` bytes, and no further.
 async fn read_only(body: &mut (impl Body<Data = Bytes, Error = Status> + Unpin), mut bytes: usize) {
     while bytes > 0 {
-        bytes -= body.frame().await.expect("a frame").expect("no error").data_ref().map_or(0, Bytes::len);
+        bytes -= body
+            .frame()
+            .await
+            .expect("a frame")
+            .expect("no error")
+            .data_ref()
+            .map_or(0, Bytes::len);
     }
 }
 
 #[tokio::test]
 async fn compressed_messages_are_passed_on_plain_wherever_the_bytes_are_cut() {
-    let (memory, fast) = (RequestMemory::default(), Compression::fast());
+    let memory = RequestMemory::default();
+    let fast = Compression::fast();
     let sent = [gzipped(300, fast), message(3), gzipped(0, fast)].concat();
     let plain = [message(300), message(3), message(0)].concat();
     for cut in 0..=sent.len() {
@@ -76,16 +115,34 @@ async fn compressed_messages_are_passed_on_plain_wherever_the_bytes_are_cut() {
         assert_eq!(read(body).await, Ok(plain.clone()), "cut at {cut}");
     }
     let in_many_steps = gzipped(100_000, Compression::none());
-    assert_eq!(read(call_of(&memory, PUT, &[&in_many_steps])).await, Ok(message(100_000)));
-    for invalid in [&sent[..9], &compressed(b"no gzip"), &compressed(&in_many_steps[PREFIX_BYTES..5000])] {
-        assert_eq!(read(call_of(&memory, PUT, &[invalid])).await, Err(Code::Internal));
+    assert_eq!(
+        read(call_of(&memory, PUT, &[&in_many_steps])).await,
+        Ok(message(100_000))
+    );
+    for invalid in [
+        &sent[..9],
+        &compressed(b"no gzip"),
+        &compressed(&in_many_steps[PREFIX_BYTES..5000]),
+    ] {
+        assert_eq!(
+            read(call_of(&memory, PUT, &[invalid])).await,
+            Err(Code::Internal)
+        );
     }
 }
 
 #[tokio::test]
 async fn a_message_of_empty_blocks_lets_other_messages_pass() {
     let head = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0];
-    let slow = compressed(&[&head[..], &[2, 8, 0x20, 0x80, 0].repeat(10_000), &[3, 0], &[0; 8]].concat());
+    let slow = compressed(
+        &[
+            &head[..],
+            &[2, 8, 0x20, 0x80, 0].repeat(10_000),
+            &[3, 0],
+            &[0; 8],
+        ]
+        .concat(),
+    );
     let memory = RequestMemory::default();
     let mut slow = std::pin::pin!(read(call_of(&memory, PUT, &[&slow])));
     tokio::select! {
@@ -102,29 +159,56 @@ async fn other_tasks_run_after_a_short_message_that_inflates_to_a_long_one() {
         let inflater = Inflater::new(RequestMemory::default().share());
         let sent = gzipped(length, Compression::best());
         assert!(sent.len() < 200, "one step inflates it");
-        assert_eq!(inflater.inflate(sent.into(), 1 << 21).now_or_never().is_some(), is_at_once, "{length}");
+        assert_eq!(
+            inflater
+                .inflate(sent.into(), 1 << 21)
+                .now_or_never()
+                .is_some(),
+            is_at_once,
+            "{length}"
+        );
     }
 }
 
 #[tokio::test]
 async fn methods_for_small_messages_refuse_large_ones() {
     let memory = RequestMemory::default();
-    for path in STREAMS.into_iter().chain(["/etcdserverpb.Auth/Authenticate", "/grpc.health.v1.Health/Check"]) {
+    for path in STREAMS.into_iter().chain([
+        "/etcdserverpb.Auth/Authenticate",
+        "/grpc.health.v1.Health/Check",
+    ]) {
         let most = bytes_max_of(path, usize::MAX);
         assert!(most < 140_000, "{path}");
-        assert_eq!(read(call_of(&memory, path, &[&gzipped(most, Compression::fast())])).await, Ok(message(most)));
+        assert_eq!(
+            read(call_of(
+                &memory,
+                path,
+                &[&gzipped(most, Compression::fast())]
+            ))
+            .await,
+            Ok(message(most))
+        );
         for sent in [message(most + 1), gzipped(most + 1, Compression::fast())] {
-            assert_eq!(read(call_of(&memory, path, &[&sent])).await, Err(Code::ResourceExhausted), "{path}");
+            assert_eq!(
+                read(call_of(&memory, path, &[&sent])).await,
+                Err(Code::ResourceExhausted),
+                "{path}"
+            );
         }
     }
 }
 
 #[tokio::test]
 async fn the_largest_message_of_a_stream_counts_until_the_stream_ends() {
-    let room = |memory: &RequestMemory| std::iter::from_fn(|| memory.of_call()).collect::<Vec<_>>().len();
+    let room = |memory: &RequestMemory| {
+        std::iter::from_fn(|| memory.of_call())
+            .collect::<Vec<_>>()
+            .len()
+    };
     for sent in [message(100_000), gzipped(100_000, Compression::fast())] {
         let memory = RequestMemory::default();
-        let (before, mut body) = (room(&memory), call_of(&memory, STREAMS[0], &[&sent, &message(0)]));
+        let before = room(&memory);
+        let mut body = call_of(&memory, STREAMS[0], &[&sent, &message(0)]);
         read_only(&mut body, 100_000 + 2 * PREFIX_BYTES).await;
         assert!(room(&memory) <= before - 12);
         drop(body);
@@ -134,15 +218,24 @@ async fn the_largest_message_of_a_stream_counts_until_the_stream_ends() {
 
 #[tokio::test(start_paused = true)]
 async fn large_and_compressed_messages_of_an_address_are_decoded_one_at_a_time() {
-    let (memory, large) = (RequestMemory::default(), message(AT_ONCE_BYTES + 1));
+    let memory = RequestMemory::default();
+    let large = message(AT_ONCE_BYTES + 1);
     let small = gzipped(1, Compression::fast());
     let passes = async |memory: &RequestMemory, sent: &[u8]| {
-        tokio::time::timeout(std::time::Duration::from_secs(60), read(call_of(memory, PUT, &[sent]))).await.is_ok()
+        tokio::time::timeout(
+            std::time::Duration::from_secs(60),
+            read(call_of(memory, PUT, &[sent])),
+        )
+        .await
+        .is_ok()
     };
     let mut first = call_of(&memory, PUT, &[&large]);
     read_only(&mut first, large.len()).await;
     assert!(!passes(&memory, &large).await && !passes(&memory, &small).await);
-    assert!(passes(&memory, &message(AT_ONCE_BYTES)).await && passes(&RequestMemory::default(), &large).await);
+    assert!(
+        passes(&memory, &message(AT_ONCE_BYTES)).await
+            && passes(&RequestMemory::default(), &large).await
+    );
     assert!(first.frame().await.is_none());
     let mut stopped_stream = call_of(&memory, STREAMS[0], &[&small]);
     assert!(stopped_stream.frame().await.is_some());
@@ -152,18 +245,43 @@ async fn large_and_compressed_messages_of_an_address_are_decoded_one_at_a_time()
 #[tokio::test]
 async fn a_message_that_announces_too_much_is_refused_before_it_comes() {
     let announced = Bytes::from_static(&[0, 0, 0x20, 0, 1]);
-    let body = Inbound::new(Full::new(announced), PUT, 2_097_152, Counter::default(), None);
+    let body = Inbound::new(
+        Full::new(announced),
+        PUT,
+        2_097_152,
+        Counter::default(),
+        None,
+    );
     let status = body.collect().await.expect_err("a byte too much");
     assert_eq!(status.code(), Code::ResourceExhausted);
-    assert_eq!(status.message(), "grpc: received message larger than max (2097153 vs. 2097152)");
+    assert_eq!(
+        status.message(),
+        "grpc: received message larger than max (2097153 vs. 2097152)"
+    );
 }
 
 #[tokio::test]
 async fn what_passes_is_counted() {
-    let (received, sent) = (Counter::default(), Counter::default());
-    let body = Inbound::new(Full::new(Bytes::from(message(10))), PUT, 10, received.clone(), None);
+    let received = Counter::default();
+    let sent = Counter::default();
+    let body = Inbound::new(
+        Full::new(Bytes::from(message(10))),
+        PUT,
+        10,
+        received.clone(),
+        None,
+    );
     let response = Outbound::of(Response::new(body), sent.clone());
-    assert_eq!(response.into_body().collect().await.expect("a body").to_bytes().len(), 15);
+    assert_eq!(
+        response
+            .into_body()
+            .collect()
+            .await
+            .expect("a body")
+            .to_bytes()
+            .len(),
+        15
+    );
     assert_eq!((received.get(), sent.get()), (15, 15));
 }
 
@@ -173,9 +291,21 @@ async fn only_streams_get_a_second_request() {
     for method in Method::ALL {
         let is_stream = method.labels()[0].1 == "bidi_stream";
         for cut in 0..=two.len() {
-            let read = inbound(&format!("/{method}"), &[&two[..cut], &two[cut..]]).collect().await;
-            let read = read.map(|all| all.to_bytes().to_vec()).map_err(|status| status.code());
-            assert_eq!(read, if is_stream { Ok(two.clone()) } else { Err(Code::Internal) }, "{method}, cut at {cut}");
+            let read = inbound(&format!("/{method}"), &[&two[..cut], &two[cut..]])
+                .collect()
+                .await;
+            let read = read
+                .map(|all| all.to_bytes().to_vec())
+                .map_err(|status| status.code());
+            assert_eq!(
+                read,
+                if is_stream {
+                    Ok(two.clone())
+                } else {
+                    Err(Code::Internal)
+                },
+                "{method}, cut at {cut}"
+            );
         }
     }
     assert!(inbound(PUT, &[&message(3), &[]]).collect().await.is_ok());
@@ -184,7 +314,8 @@ async fn only_streams_get_a_second_request() {
 #[tokio::test]
 async fn a_stream_of_requests_lets_other_tasks_run() {
     let requests = message(0).repeat(1280);
-    let (mut reading, mut turns) = (std::pin::pin!(inbound(STREAMS[0], &[&requests]).collect()), 0);
+    let mut reading = std::pin::pin!(inbound(STREAMS[0], &[&requests]).collect());
+    let mut turns = 0;
     let read = std::future::poll_fn(|cx| {
         turns += 1;
         reading.as_mut().poll(cx)

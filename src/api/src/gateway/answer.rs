@@ -18,8 +18,10 @@ use crate::gateway::text::{line, text};
 use crate::large_messages::LargeMessages;
 
 /// The metadata that etcd's gateway returns.
-const METADATA: [(&str, &str); 2] =
-    [("content-type", "application/json"), ("grpc-metadata-content-type", "application/grpc")];
+const METADATA: [(&str, &str); 2] = [
+    ("content-type", "application/json"),
+    ("grpc-metadata-content-type", "application/grpc"),
+];
 
 /// A part of an answer.
 enum Part {
@@ -33,15 +35,24 @@ enum Part {
 /// # Errors
 ///
 /// The status of a failed call. A stream that has begun has it in its last line.
-pub(super) async fn translate<B>(route: &Route, response: http::Response<B>, sender: Sender) -> Result<Response, Status>
+pub(super) async fn translate<B>(
+    route: &Route,
+    response: http::Response<B>,
+    sender: Sender,
+) -> Result<Response, Status>
 where
     B: HttpBody<Data = Bytes, Error = Status> + Send + 'static,
 {
     let (head, body) = response.into_parts();
-    if let Some(status) = Status::from_header_map(&head.headers).filter(|status| status.code() != Code::Ok) {
+    if let Some(status) =
+        Status::from_header_map(&head.headers).filter(|status| status.code() != Code::Ok)
+    {
         return Err(status);
     }
-    let mut parts = parts(Box::pin(messages(body)), head.extensions.get::<LargeMessages>().cloned());
+    let mut parts = parts(
+        Box::pin(messages(body)),
+        head.extensions.get::<LargeMessages>().cloned(),
+    );
     match (route.responses, parts.next().await) {
         (_, Some(Err(status))) => Err(status),
         (Responses::One, Some(Ok(Part::Message(message)))) => {
@@ -49,9 +60,11 @@ where
             match parts.next().await {
                 Some(Err(status)) => Err(status),
                 Some(Ok(_)) => Err(Status::internal("there is more than one answer")),
-                None => {
-                    Ok((METADATA, text(route.output.clone(), message, "", "", sender.pace()).await?).into_response())
-                }
+                None => Ok((
+                    METADATA,
+                    text(route.output.clone(), message, "", "", sender.pace()).await?,
+                )
+                    .into_response()),
             }
         }
         (Responses::One, _) => Err(Status::internal("there is no answer")),
@@ -59,14 +72,17 @@ where
         (Responses::Stream, Some(first)) => {
             let output = route.output.clone();
             let lines = stream::iter([first]).chain(parts).then(move |part| {
-                let (output, sender) = (output.clone(), sender.clone());
+                let output = output.clone();
+                let sender = sender.clone();
                 async move {
                     let line = match part {
                         Ok(Part::Message(message)) => line(output, message, sender.pace()).await,
                         Ok(Part::Lines(lines)) => Ok(lines),
                         Err(status) => Err(status),
                     };
-                    Ok::<_, std::convert::Infallible>(line.unwrap_or_else(|status| error::last_line(&status)))
+                    Ok::<_, std::convert::Infallible>(
+                        line.unwrap_or_else(|status| error::last_line(&status)),
+                    )
                 }
             });
             Ok((METADATA, Body::from_stream(lines)).into_response())
@@ -95,7 +111,9 @@ where
 {
     // The services limit their messages.
     let reading = Streaming::new_response(Undecoded, body, StatusCode::OK, None, Some(usize::MAX));
-    stream::try_unfold(reading, |mut reading| async { Ok(reading.message().await?.map(|message| (message, reading))) })
+    stream::try_unfold(reading, |mut reading| async {
+        Ok(reading.message().await?.map(|message| (message, reading)))
+    })
 }
 
 /// Leaves messages as they are.

@@ -1,4 +1,5 @@
-//! The deadline of a call: the header `Grpc-Timeout`, as in grpc-gateway. It covers the whole answer, even a stream.
+//! The deadline of a call: the header `Grpc-Timeout`, as in grpc-gateway. It covers the whole
+//! answer, even a stream.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -12,7 +13,8 @@ use tonic::Status;
 
 const HEADER: &str = "grpc-timeout";
 
-/// Longest timeout: a year. A longer one counts as none, because timers overflow near the end of the clock.
+/// Longest timeout: a year. A longer one counts as none, because timers overflow near the end of
+/// the clock.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The deadline of a request; `None` without one.
@@ -21,10 +23,14 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 ///
 /// The header is not a number with a unit.
 pub(crate) fn of(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
-    let Some(value) = headers.get(HEADER) else { return Ok(None) };
+    let Some(value) = headers.get(HEADER) else {
+        return Ok(None);
+    };
     let duration = value.to_str().ok().and_then(parse);
     let duration = duration.ok_or_else(|| {
-        Status::invalid_argument("invalid grpc-timeout: expected a number followed by H, M, S, m, u or n")
+        Status::invalid_argument(
+            "invalid grpc-timeout: expected a number followed by H, M, S, m, u or n",
+        )
     })?;
     Ok((duration <= TIMEOUT_MAX).then(|| Instant::now() + duration))
 }
@@ -58,7 +64,10 @@ pub(crate) struct Until<B> {
 impl<B> Until<B> {
     /// Limits `body` to `deadline`.
     pub(crate) fn new(body: B, deadline: Option<Instant>) -> Self {
-        Self { body, deadline: deadline.map(|deadline| Box::pin(sleep_until(deadline))) }
+        Self {
+            body,
+            deadline: deadline.map(|deadline| Box::pin(sleep_until(deadline))),
+        }
     }
 }
 
@@ -66,11 +75,16 @@ impl<B: Body<Data = Bytes, Error = Status> + Unpin> Body for Until<B> {
     type Data = Bytes;
     type Error = Status;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) {
             return Poll::Ready(frame);
         }
-        let Some(deadline) = &mut self.deadline else { return Poll::Pending };
+        let Some(deadline) = &mut self.deadline else {
+            return Poll::Pending;
+        };
         ready!(deadline.as_mut().poll(cx));
         Poll::Ready(Some(Err(exceeded())))
     }

@@ -1,5 +1,5 @@
-//! Errors in the formats of etcd's old gateway (3.5) and its new one (3.6) at once, so that clients of both can read
-//! them.
+//! Errors in the formats of etcd's old gateway (3.5) and its new one (3.6) at once, so that clients
+//! of both can read them.
 
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -61,7 +61,12 @@ pub(crate) fn last_line(status: &Status) -> Bytes {
 }
 
 fn answer(http: StatusCode, code: Code, message: &str) -> Response {
-    let body = to_json(&Refusal { error: message, code: code.into(), message, details: [] });
+    let body = to_json(&Refusal {
+        error: message,
+        code: code.into(),
+        message,
+        details: [],
+    });
     (http, [(CONTENT_TYPE, "application/json")], body).into_response()
 }
 
@@ -69,21 +74,32 @@ fn to_json(value: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(value).expect("names and numbers can be written")
 }
 
-/// The status for a client that has disconnected. The number is not standardised, and no client reads it.
+/// The status for a client that has disconnected. The number is not standardised, and no client
+/// reads it.
 const CLIENT_CLOSED_REQUEST: u16 = 499;
 
-/// The HTTP status of a failed call. etcd's `too many requests` has the code Unknown, but it is no error of the server.
+/// The HTTP status of a failed call. etcd's `too many requests` has the code Unknown, but it is no
+/// error of the server.
 fn http_status_of(status: &Status) -> StatusCode {
-    let is_busy = status.code() == Code::Unknown && status.message() == Unavailable::TooManyRequests.to_string();
-    if is_busy { StatusCode::TOO_MANY_REQUESTS } else { http_status(status.code()) }
+    let is_busy = status.code() == Code::Unknown
+        && status.message() == Unavailable::TooManyRequests.to_string();
+    if is_busy {
+        StatusCode::TOO_MANY_REQUESTS
+    } else {
+        http_status(status.code())
+    }
 }
 
 /// The table of grpc-gateway.
 fn http_status(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,
-        Code::Cancelled => StatusCode::from_u16(CLIENT_CLOSED_REQUEST).expect("a number of three digits"),
-        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,
+        Code::Cancelled => {
+            StatusCode::from_u16(CLIENT_CLOSED_REQUEST).expect("a number of three digits")
+        }
+        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => {
+            StatusCode::BAD_REQUEST
+        }
         Code::Unauthenticated => StatusCode::UNAUTHORIZED,
         Code::PermissionDenied => StatusCode::FORBIDDEN,
         Code::NotFound => StatusCode::NOT_FOUND,
@@ -102,7 +118,9 @@ mod tests {
 
     #[test]
     fn http_codes_are_grpc_gateways() {
-        let table = [200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401];
+        let table = [
+            200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401,
+        ];
         for (code, http) in table.into_iter().enumerate() {
             let code = Code::from(i32::try_from(code).expect("a small number"));
             assert_eq!(http_status(code).as_u16(), http, "{code:?}");

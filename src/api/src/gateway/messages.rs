@@ -26,7 +26,13 @@ enum Place {
 impl Objects {
     /// Refuses objects of more than `bytes_max` bytes.
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { text: BytesMut::new(), seen: 0, depth: 0, place: Place::Structure, bytes_max }
+        Self {
+            text: BytesMut::new(),
+            seen: 0,
+            depth: 0,
+            place: Place::Structure,
+            bytes_max,
+        }
     }
 
     /// Adds a piece of the body.
@@ -50,7 +56,11 @@ impl Objects {
             match self.text.first() {
                 None => return Ok(None),
                 Some(b'{') => {}
-                Some(_) => return Err(Status::invalid_argument("the body is not a sequence of JSON objects")),
+                Some(_) => {
+                    return Err(Status::invalid_argument(
+                        "the body is not a sequence of JSON objects",
+                    ));
+                }
             }
         }
         while self.seen < self.text.len() {
@@ -103,7 +113,8 @@ impl Objects {
 
 /// The sum of the depths of all objects in `text`. The outermost object has depth 1.
 pub(crate) fn sum_of_depths(text: &[u8]) -> usize {
-    let (mut objects, mut sum) = (Objects::new(0), 0_usize);
+    let mut objects = Objects::new(0);
+    let mut sum = 0_usize;
     for byte in text {
         let before = objects.depth;
         objects.ends_with(*byte);
@@ -144,14 +155,22 @@ mod tests {
             {"b":{"c":["{"]}} "#;
         for cut in 0..=body.len() {
             let found = all(&[&body[..cut], &body[cut..]]).expect("objects");
-            assert_eq!(found, [&br#"{"a":"}\"{"}"#[..], b"{}", br#"{"b":{"c":["{"]}}"#], "cut at {cut}");
+            assert_eq!(
+                found,
+                [&br#"{"a":"}\"{"}"#[..], b"{}", br#"{"b":{"c":["{"]}}"#],
+                "cut at {cut}"
+            );
         }
     }
 
     #[test]
     fn only_objects_are_taken() {
         for body in ["1", "{} []", "\"{}\"", "}"] {
-            assert_eq!(all(&[body.as_bytes()]).expect_err(body).code(), Code::InvalidArgument, "{body}");
+            assert_eq!(
+                all(&[body.as_bytes()]).expect_err(body).code(),
+                Code::InvalidArgument,
+                "{body}"
+            );
         }
     }
 
@@ -161,6 +180,9 @@ mod tests {
         objects.push(&[b'{'; 64]);
         assert_eq!(objects.next().expect("not too long yet"), None);
         objects.push(b"{");
-        assert_eq!(objects.next().expect_err("a byte too much").code(), Code::ResourceExhausted);
+        assert_eq!(
+            objects.next().expect_err("a byte too much").code(),
+            Code::ResourceExhausted
+        );
     }
 }

@@ -1,9 +1,9 @@
 //! The JSON gateway: etcd's methods as `POST /v3/...`, for clients that use JSON over plain HTTP.
 //!
-//! It translates each request to gRPC, and calls the same services in this process. So all their rules, limits and
-//! counters apply. The JSON is that of Protocol Buffers, translated by the descriptors of the API. Streams and errors
-//! have the format of grpc-gateway, which etcd's clients know. The size of bodies is limited, and so is the time for
-//! them to arrive.
+//! It translates each request to gRPC, and calls the same services in this process. So all their
+//! rules, limits and counters apply. The JSON is that of Protocol Buffers, translated by the
+//! descriptors of the API. Streams and errors have the format of grpc-gateway, which etcd's clients
+//! know. The size of bodies is limited, and so is the time for them to arrive.
 
 mod answer;
 mod deadline;
@@ -54,20 +54,35 @@ struct Gateway {
     message_bytes_max: usize,
 }
 
-/// The routes, under the present prefix and that of etcd 3.3. `message_bytes_max` limits messages in their Protocol
-/// Buffers form. `traffic` counts the same bytes as for other clients.
+/// The routes, under the present prefix and that of etcd 3.3. `message_bytes_max` limits messages
+/// in their Protocol Buffers form. `traffic` counts the same bytes as for other clients.
 pub(crate) fn router(
     context: ServiceContext,
     services: Arc<Services>,
     traffic: Traffic,
     message_bytes_max: usize,
 ) -> Router {
-    let gateway = Gateway { context, routes: Routes::new(), services, traffic, message_bytes_max };
-    Router::new().route("/v3/{*method}", any(call)).route("/v3beta/{*method}", any(call)).with_state(Arc::new(gateway))
+    let gateway = Gateway {
+        context,
+        routes: Routes::new(),
+        services,
+        traffic,
+        message_bytes_max,
+    };
+    Router::new()
+        .route("/v3/{*method}", any(call))
+        .route("/v3beta/{*method}", any(call))
+        .with_state(Arc::new(gateway))
 }
 
-async fn call(State(gateway): State<Arc<Gateway>>, Path(path): Path<String>, request: Request) -> Response {
-    if gateway.context.handle().auth().is_enabled() && request.extensions().get::<ClientCertificate>().is_some() {
+async fn call(
+    State(gateway): State<Arc<Gateway>>,
+    Path(path): Path<String>,
+    request: Request,
+) -> Response {
+    if gateway.context.handle().auth().is_enabled()
+        && request.extensions().get::<ClientCertificate>().is_some()
+    {
         return named_by_certificate();
     }
     let Some(route) = gateway.routes.find(&path) else {
@@ -78,7 +93,8 @@ async fn call(State(gateway): State<Arc<Gateway>>, Path(path): Path<String>, req
     }
     let answer = match deadline::of(request.headers()) {
         Ok(Some(deadline)) => {
-            let answer = timeout_at(deadline, gateway.forward(route, request, Some(deadline))).await;
+            let answer =
+                timeout_at(deadline, gateway.forward(route, request, Some(deadline))).await;
             answer.unwrap_or_else(|_| Err(deadline::exceeded()))
         }
         Ok(None) => gateway.forward(route, request, None).await,
@@ -87,30 +103,57 @@ async fn call(State(gateway): State<Arc<Gateway>>, Path(path): Path<String>, req
     answer.unwrap_or_else(|status| error::refusal(&status))
 }
 
-/// etcd's answer to a client certificate with a name. It does not identify the caller here, because it may belong to a
-/// proxy.
+/// etcd's answer to a client certificate with a name. It does not identify the caller here, because
+/// it may belong to a proxy.
 fn named_by_certificate() -> Response {
     let text = "The JSON API does not authenticate by the name in a client certificate: use a certificate without a name, or gRPC.\n";
     (http::StatusCode::BAD_REQUEST, text).into_response()
 }
 
 impl Gateway {
-    async fn forward(&self, route: &Route, request: Request, deadline: Option<Instant>) -> Result<Response, Status> {
-        let Self { context, services, traffic, message_bytes_max, .. } = self;
+    async fn forward(
+        &self,
+        route: &Route,
+        request: Request,
+        deadline: Option<Instant>,
+    ) -> Result<Response, Status> {
+        let Self {
+            context,
+            services,
+            traffic,
+            message_bytes_max,
+            ..
+        } = self;
         let (mut parts, body) = request.into_parts();
         if is_one_too_many(route.grpc_path.path(), &mut parts.extensions) {
             return Err(too_many_requests());
         }
         Trail::translate(&mut parts.extensions);
         if route.responses == Responses::Stream {
-            parts.extensions.insert(JsonLines { output: route.output.clone(), sent: traffic.sent.clone() });
+            parts.extensions.insert(JsonLines {
+                output: route.output.clone(),
+                sent: traffic.sent.clone(),
+            });
         }
-        let share = parts.extensions.remove::<RequestMemory>().unwrap_or_default().share();
+        let share = parts
+            .extensions
+            .remove::<RequestMemory>()
+            .unwrap_or_default()
+            .share();
         let metadata = MetadataMap::from_headers(requests::metadata(&parts.headers));
-        let login = || Arc::new((Credentials::of_call(&metadata, &parts.extensions), context.clone()));
-        let sender = Sender { address: share.pace(), login: context.handle().auth().is_enabled().then(login) };
+        let login = || {
+            Arc::new((
+                Credentials::of_call(&metadata, &parts.extensions),
+                context.clone(),
+            ))
+        };
+        let sender = Sender {
+            address: share.pace(),
+            login: context.handle().auth().is_enabled().then(login),
+        };
         let bytes_max = bytes_max_of(route.grpc_path.path(), *message_bytes_max);
-        let messages = Either::Right(requests::translate(route, body, bytes_max, share, &sender).await?);
+        let messages =
+            Either::Right(requests::translate(route, body, bytes_max, share, &sender).await?);
         let mut request = http::Request::new(Inbound::new(
             messages,
             route.grpc_path.path(),
@@ -124,7 +167,9 @@ impl Gateway {
         *request.headers_mut() = metadata.into_headers();
         *request.extensions_mut() = parts.extensions;
         let response = match services.call(request).await {
-            Ok(response) => Outbound::of(response, traffic.sent.clone()).map(|body| Until::new(body, deadline)),
+            Ok(response) => {
+                Outbound::of(response, traffic.sent.clone()).map(|body| Until::new(body, deadline))
+            }
             Err(never) => match never {},
         };
         answer::translate(route, response, sender).await

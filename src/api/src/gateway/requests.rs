@@ -14,7 +14,9 @@ use prost_reflect::MessageDescriptor;
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::connection::request_memory::{ARRIVAL_DEADLINE, MemoryShare, RequestMemoryExceeded, whole_body};
+use crate::connection::request_memory::{
+    ARRIVAL_DEADLINE, MemoryShare, RequestMemoryExceeded, whole_body,
+};
 use crate::conversions::convert;
 use crate::error::too_many_requests;
 use crate::gateway::json;
@@ -28,13 +30,15 @@ const METADATA_PREFIX: &str = "grpc-metadata-";
 /// Marks a request through the gateway for the services. The value is the client's `Accept`.
 const OF_GATEWAY: HeaderName = HeaderName::from_static("grpcgateway-accept");
 
-/// JSON is larger than Protocol Buffers: base64 adds a third, and names and white space come on top.
+/// JSON is larger than Protocol Buffers: base64 adds a third, and names and white space come on
+/// top.
 const JSON_FACTOR: usize = 2;
 
 /// Number of bytes that an object counts as. Its conversion takes longer the deeper it is nested.
 const OBJECT_BYTES: usize = 1024;
 
-/// Largest text in bytes, with those for its objects, that is converted without a turn of its sender.
+/// Largest text in bytes, with those for its objects, that is converted without a turn of its
+/// sender.
 const AT_ONCE_BYTES: usize = 64 * 1024;
 
 /// The body of a gRPC request.
@@ -46,20 +50,30 @@ pub(crate) fn metadata(headers: &HeaderMap) -> HeaderMap {
     metadata.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     metadata.insert("te", HeaderValue::from_static("trailers"));
     for (name, value) in headers {
-        let own = name.as_str().strip_prefix(METADATA_PREFIX).filter(|own| !own.starts_with("grpc-"));
-        if let Some(own) = own.and_then(|own| HeaderName::try_from(own).ok()).filter(|own| *own != CONTENT_TYPE) {
+        let own = name
+            .as_str()
+            .strip_prefix(METADATA_PREFIX)
+            .filter(|own| !own.starts_with("grpc-"));
+        if let Some(own) = own
+            .and_then(|own| HeaderName::try_from(own).ok())
+            .filter(|own| *own != CONTENT_TYPE)
+        {
             metadata.append(own, value.clone());
         }
     }
     if let Some(token) = headers.get(AUTHORIZATION) {
         metadata.insert(AUTHORIZATION, token.clone());
     }
-    let accepted = headers.get(ACCEPT).cloned().unwrap_or_else(|| HeaderValue::from_static("*/*"));
+    let accepted = headers
+        .get(ACCEPT)
+        .cloned()
+        .unwrap_or_else(|| HeaderValue::from_static("*/*"));
     metadata.insert(OF_GATEWAY, accepted);
     metadata
 }
 
-/// Converts `body` to messages, each with at most about `message_bytes_max` bytes. `share` is an empty share of the address.
+/// Converts `body` to messages, each with at most about `message_bytes_max` bytes. `share` is an
+/// empty share of the address.
 ///
 /// # Errors
 ///
@@ -79,9 +93,17 @@ pub(super) async fn translate(
             stream::iter([Ok(Frame::data(message))]).boxed()
         }
         Requests::Stream { ends_call } => {
-            let messages = translate_each(route.input.clone(), body, bytes_max, share, sender.clone());
-            let more = if ends_call { stream::empty().boxed() } else { stream::pending().boxed() };
-            messages.map(|message| message.map(Frame::data)).chain(more).boxed()
+            let messages =
+                translate_each(route.input.clone(), body, bytes_max, share, sender.clone());
+            let more = if ends_call {
+                stream::empty().boxed()
+            } else {
+                stream::pending().boxed()
+            };
+            messages
+                .map(|message| message.map(Frame::data))
+                .chain(more)
+                .boxed()
         }
     };
     Ok(StreamBody::new(messages))
@@ -89,13 +111,20 @@ pub(super) async fn translate(
 
 /// Converts a JSON text to a gRPC frame.
 async fn message(input: &MessageDescriptor, text: Bytes, sender: &Sender) -> Result<Bytes, Status> {
-    let (input, bytes) = (input.clone(), text.len().saturating_add(json::objects(&text).saturating_mul(OBJECT_BYTES)));
+    let input = input.clone();
+    let bytes = text
+        .len()
+        .saturating_add(json::objects(&text).saturating_mul(OBJECT_BYTES));
     let conversion = move || json::frame(&json::parse(&input, &text)?);
     if bytes <= AT_ONCE_BYTES {
         return conversion();
     }
     let pace = sender.pace().await;
-    in_own_task(async move { pace.run_large(convert(Arc::clone(&pace), bytes, conversion)).await }).await
+    in_own_task(async move {
+        pace.run_large(convert(Arc::clone(&pace), bytes, conversion))
+            .await
+    })
+    .await
 }
 
 async fn whole(body: Body, bytes_max: usize) -> Result<Bytes, Status> {
@@ -106,7 +135,9 @@ async fn whole(body: Body, bytes_max: usize) -> Result<Bytes, Status> {
         Ok(Ok(whole)) => Ok(whole),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large(bytes_max)),
         Ok(Err(error)) if RequestMemoryExceeded::is_cause_of(&*error) => Err(too_many_requests()),
-        Ok(Err(error)) => Err(Status::invalid_argument(format!("the body could not be read: {error}"))),
+        Ok(Err(error)) => Err(Status::invalid_argument(format!(
+            "the body could not be read: {error}"
+        ))),
         Err(_) => Err(Status::deadline_exceeded("the body did not arrive in time")),
     }
 }
@@ -119,11 +150,16 @@ fn translate_each(
     share: MemoryShare,
     sender: Sender,
 ) -> impl Stream<Item = Result<Bytes, Status>> + Send {
-    let reading = Reading { body, objects: Objects::new(bytes_max), input, share, sender };
-    stream::try_unfold(
-        reading,
-        |mut reading| async move { Ok(reading.next().await?.map(|message| (message, reading))) },
-    )
+    let reading = Reading {
+        body,
+        objects: Objects::new(bytes_max),
+        input,
+        share,
+        sender,
+    };
+    stream::try_unfold(reading, |mut reading| async move {
+        Ok(reading.next().await?.map(|message| (message, reading)))
+    })
 }
 
 struct Reading {
@@ -143,11 +179,17 @@ impl Reading {
             }
             match self.body.frame().await {
                 Some(Ok(frame)) => frame.data_ref().map_or((), |data| self.objects.push(data)),
-                Some(Err(error)) if RequestMemoryExceeded::is_cause_of(&error) => return Err(too_many_requests()),
+                Some(Err(error)) if RequestMemoryExceeded::is_cause_of(&error) => {
+                    return Err(too_many_requests());
+                }
                 // A client that disconnects in the middle needs no answer.
                 Some(Err(_)) => return Ok(None),
                 None if self.objects.is_empty() => return Ok(None),
-                None => return Err(Status::invalid_argument("the body ends in the middle of a JSON object")),
+                None => {
+                    return Err(Status::invalid_argument(
+                        "the body ends in the middle of a JSON object",
+                    ));
+                }
             }
             if !self.share.grow_to(self.objects.bytes()) {
                 return Err(too_many_requests());
@@ -166,9 +208,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_short_text_with_many_objects_waits_for_a_turn() {
-        let (routes, sender) = (Routes::new(), Sender { address: Paces::default().of(""), login: None });
+        let routes = Routes::new();
+        let sender = Sender {
+            address: Paces::default().of(""),
+            login: None,
+        };
         let input = &routes.find("kv/txn").expect("a route").input;
-        let text = |objects: usize| Bytes::from(format!("{{\"compare\":[{}{{}}]}}", "{},".repeat(objects)));
+        let text = |objects: usize| {
+            Bytes::from(format!("{{\"compare\":[{}{{}}]}}", "{},".repeat(objects)))
+        };
         assert!(message(input, text(10), &sender).now_or_never().is_some());
         assert!(message(input, text(100), &sender).now_or_never().is_none());
         assert!(message(input, text(100), &sender).await.is_ok());
@@ -188,7 +236,11 @@ mod tests {
         }
         let metadata = metadata(&headers);
         let has = |name: &str, value: &str| metadata.get(name).is_some_and(|found| found == value);
-        assert!(has("authorization", "token") && has("hasleader", "true") && has("grpcgateway-accept", "*/*"));
+        assert!(
+            has("authorization", "token")
+                && has("hasleader", "true")
+                && has("grpcgateway-accept", "*/*")
+        );
         assert!(has("content-type", "application/grpc") && has("te", "trailers"));
         assert_eq!(metadata.len(), 5, "{metadata:?}");
     }
@@ -198,6 +250,9 @@ mod tests {
         let begun = tokio::time::Instant::now();
         let never = Body::from_stream(stream::pending::<Result<Bytes, std::convert::Infallible>>());
         let status = whole(never, 10).await.expect_err("nothing comes");
-        assert_eq!((status.code(), begun.elapsed()), (tonic::Code::DeadlineExceeded, ARRIVAL_DEADLINE));
+        assert_eq!(
+            (status.code(), begun.elapsed()),
+            (tonic::Code::DeadlineExceeded, ARRIVAL_DEADLINE)
+        );
     }
 }

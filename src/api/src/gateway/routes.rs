@@ -7,7 +7,8 @@ use prost_reflect::{DescriptorPool, MessageDescriptor, MethodDescriptor};
 
 use crate::methods::Method;
 
-/// Path of the stream that continues after the end of its request body. Most HTTP clients cannot keep a body open.
+/// Path of the stream that continues after the end of its request body. Most HTTP clients cannot
+/// keep a body open.
 const LISTENS_ON: &str = "watch";
 
 /// Form of the requests of a method.
@@ -17,7 +18,8 @@ pub(crate) enum Requests {
     One,
     /// Any number of requests, one after the other.
     Stream {
-        /// Whether the end of the body ends the call. Otherwise the call lasts until the client disconnects.
+        /// Whether the end of the body ends the call. Otherwise the call lasts until the client
+        /// disconnects.
         ends_call: bool,
     },
 }
@@ -48,10 +50,14 @@ pub(crate) struct Routes(HashMap<&'static str, Route>);
 
 impl Routes {
     pub(crate) fn new() -> Self {
-        let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).expect("the descriptors were made by the build");
+        let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET)
+            .expect("the descriptors were made by the build");
         let routes = |method: Method| {
             let described = descriptor(&pool, method);
-            method.json_paths().iter().map(move |path| (*path, Route::of(path, method, &described)))
+            method
+                .json_paths()
+                .iter()
+                .map(move |path| (*path, Route::of(path, method, &described)))
         };
         Self(Method::ALL.into_iter().flat_map(routes).collect())
     }
@@ -67,11 +73,17 @@ impl Route {
         Self {
             grpc_path: Uri::try_from(format!("/{method}")).expect("names make a path"),
             requests: if described.is_client_streaming() {
-                Requests::Stream { ends_call: path != LISTENS_ON }
+                Requests::Stream {
+                    ends_call: path != LISTENS_ON,
+                }
             } else {
                 Requests::One
             },
-            responses: if described.is_server_streaming() { Responses::Stream } else { Responses::One },
+            responses: if described.is_server_streaming() {
+                Responses::Stream
+            } else {
+                Responses::One
+            },
             input: described.input(),
             output: described.output(),
         }
@@ -80,8 +92,13 @@ impl Route {
 
 fn descriptor(pool: &DescriptorPool, method: Method) -> MethodDescriptor {
     let (service, name) = method.names();
-    let service = pool.get_service_by_name(service).expect("a service of the API");
-    service.methods().find(|method| method.name() == name).expect("a method of the service")
+    let service = pool
+        .get_service_by_name(service)
+        .expect("a service of the API");
+    service
+        .methods()
+        .find(|method| method.name() == name)
+        .expect("a method of the service")
 }
 
 #[cfg(test)]
@@ -100,11 +117,17 @@ mod tests {
     #[test]
     fn every_method_of_the_api_is_in_the_table() {
         let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).expect("valid descriptors");
-        let described: Vec<_> = pool.services().flat_map(|service| service.methods().collect::<Vec<_>>()).collect();
+        let described: Vec<_> = pool
+            .services()
+            .flat_map(|service| service.methods().collect::<Vec<_>>())
+            .collect();
         assert_eq!(described.len(), Method::ALL.len());
         for method in Method::ALL {
             let described = descriptor(&pool, method);
-            let kind = match (described.is_client_streaming(), described.is_server_streaming()) {
+            let kind = match (
+                described.is_client_streaming(),
+                described.is_server_streaming(),
+            ) {
                 (false, false) => "unary",
                 (false, true) => "server_stream",
                 (true, false) => "client_stream",
@@ -112,7 +135,11 @@ mod tests {
             };
             let [(_, told), ..] = method.labels();
             assert_eq!(told, kind, "{method}");
-            assert_eq!(method.json_paths().is_empty(), described.name() == WITHOUT_ROUTE, "{method}");
+            assert_eq!(
+                method.json_paths().is_empty(),
+                described.name() == WITHOUT_ROUTE,
+                "{method}"
+            );
         }
     }
 }

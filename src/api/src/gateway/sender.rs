@@ -6,7 +6,8 @@ use crate::auth::Credentials;
 use crate::grpc::ServiceContext;
 use crate::user_pace::Pace;
 
-/// A user, or an address if the request has no user. Tenants can share an address, so a user has its own turns.
+/// A user, or an address if the request has no user. Tenants can share an address, so a user has
+/// its own turns.
 #[derive(Clone, Debug)]
 pub(super) struct Sender {
     /// The pace of the address.

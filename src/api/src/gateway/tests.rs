@@ -5,7 +5,8 @@ use prost::Message;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{
-    Compare, LeaseKeepAliveResponse, PutRequest, RangeRequest, RangeResponse, ResponseHeader, TxnRequest,
+    Compare, LeaseKeepAliveResponse, PutRequest, RangeRequest, RangeResponse, ResponseHeader,
+    TxnRequest,
 };
 use proto::mvccpb::KeyValue;
 use tonic::Code;
@@ -25,8 +26,12 @@ fn request<M: Message + Default>(path: &str, text: &str) -> Result<M, tonic::Sta
 fn response(path: &str, message: &impl Message) -> String {
     let routes = Routes::new();
     let mut text = BytesMut::new();
-    json::write(&routes.find(path).expect("a route").output, message.encode_to_vec().into(), &mut text)
-        .expect("a message of this method");
+    json::write(
+        &routes.find(path).expect("a route").output,
+        message.encode_to_vec().into(),
+        &mut text,
+    )
+    .expect("a message of this method");
     String::from_utf8(text.to_vec()).expect("text")
 }
 
@@ -46,26 +51,50 @@ fn names_numbers_enums_and_bytes_are_read_in_either_form() {
         r#"{"key":"Zm9v","range_end":"/+++","limit":5,"revision":"9223372036854775807","sort_order":"DESCEND","sort_target":4,"keys_only":true}"#,
         r#"{"key":"Zm9v","rangeEnd":"_---","limit":"5","revision":9223372036854775807,"sortOrder":2,"sortTarget":"VALUE","keysOnly":true,"more":{"x":[1]}} rest"#,
     ] {
-        assert_eq!(request::<RangeRequest>("kv/range", text).expect(text), expected);
+        assert_eq!(
+            request::<RangeRequest>("kv/range", text).expect(text),
+            expected
+        );
     }
 }
 
 #[test]
 fn nothing_and_null_say_nothing() {
     for text in ["", "  \n", "null", "{}", r#"{"key":null,"limit":null}"#] {
-        assert_eq!(request::<RangeRequest>("kv/range", text).expect(text), RangeRequest::default(), "{text}");
+        assert_eq!(
+            request::<RangeRequest>("kv/range", text).expect(text),
+            RangeRequest::default(),
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn what_is_no_request_is_refused() {
-    for text in ["nonsense", "[]", "7", "{", r#"{"key":"!!!"}"#, r#"{"key":7}"#, r#"{"limit":"x"}"#, r#"{"limit":1.5}"#]
-    {
+    for text in [
+        "nonsense",
+        "[]",
+        "7",
+        "{",
+        r#"{"key":"!!!"}"#,
+        r#"{"key":7}"#,
+        r#"{"limit":"x"}"#,
+        r#"{"limit":1.5}"#,
+    ] {
         let status = request::<RangeRequest>("kv/range", text).expect_err(text);
         assert_eq!(status.code(), Code::InvalidArgument, "{text}");
     }
-    let deep = format!("{}{}", r#"{"success":[{"request_txn":"#.repeat(200), "}]}".repeat(200));
-    assert_eq!(request::<TxnRequest>("kv/txn", &deep).expect_err("too deep").code(), Code::InvalidArgument);
+    let deep = format!(
+        "{}{}",
+        r#"{"success":[{"request_txn":"#.repeat(200),
+        "}]}".repeat(200)
+    );
+    assert_eq!(
+        request::<TxnRequest>("kv/txn", &deep)
+            .expect_err("too deep")
+            .code(),
+        Code::InvalidArgument
+    );
 }
 
 #[test]
@@ -83,19 +112,44 @@ fn one_of_many_is_said_by_its_name() {
         ..Default::default()
     };
     assert_eq!(txn.compare, [compare]);
-    let put = PutRequest { key: "foo".into(), ..Default::default() };
-    assert_eq!(txn.success[0].request, Some(proto::etcdserverpb::request_op::Request::RequestPut(put)));
+    let put = PutRequest {
+        key: "foo".into(),
+        ..Default::default()
+    };
+    assert_eq!(
+        txn.success[0].request,
+        Some(proto::etcdserverpb::request_op::Request::RequestPut(put))
+    );
 }
 
 #[test]
 fn defaults_are_left_out_and_large_numbers_are_strings() {
-    let header = ResponseHeader { cluster_id: u64::MAX, member_id: 1, revision: 2, raft_term: 0 };
-    let kv = KeyValue { key: "foo".into(), mod_revision: 2, value: vec![0xff, 0xef].into(), ..Default::default() };
-    let range = RangeResponse { header: Some(header), kvs: vec![kv], more: false, count: 1 };
+    let header = ResponseHeader {
+        cluster_id: u64::MAX,
+        member_id: 1,
+        revision: 2,
+        raft_term: 0,
+    };
+    let kv = KeyValue {
+        key: "foo".into(),
+        mod_revision: 2,
+        value: vec![0xff, 0xef].into(),
+        ..Default::default()
+    };
+    let range = RangeResponse {
+        header: Some(header),
+        kvs: vec![kv],
+        more: false,
+        count: 1,
+    };
     assert_eq!(
         response("kv/range", &range),
         r#"{"header":{"cluster_id":"18446744073709551615","member_id":"1","revision":"2"},"kvs":[{"key":"Zm9v","mod_revision":"2","value":"/+8="}],"count":"1"}"#
     );
-    let kept = LeaseKeepAliveResponse { header: None, id: -7, ttl: 0 };
+    let kept = LeaseKeepAliveResponse {
+        header: None,
+        id: -7,
+        ttl: 0,
+    };
     assert_eq!(response("lease/keepalive", &kept), r#"{"ID":"-7"}"#);
 }

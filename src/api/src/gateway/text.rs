@@ -28,7 +28,10 @@ impl JsonLines {
     /// As [`json::write`].
     pub(crate) async fn of_frame(&self, frame: Bytes, pace: &Arc<Pace>) -> Result<Bytes, Status> {
         self.sent.inc_by(frame.len() as u64);
-        line(self.output.clone(), frame.slice(PREFIX_BYTES..), async { Arc::clone(pace) }).await
+        line(self.output.clone(), frame.slice(PREFIX_BYTES..), async {
+            Arc::clone(pace)
+        })
+        .await
     }
 }
 
@@ -41,7 +44,8 @@ pub(super) async fn line(
     text(output, message, r#"{"result":"#, "}\n", pace).await
 }
 
-/// The JSON of a message between `before` and `after`. Only a large message needs the `pace` of its client.
+/// The JSON of a message between `before` and `after`. Only a large message needs the `pace` of its
+/// client.
 pub(super) async fn text(
     output: MessageDescriptor,
     message: Bytes,
@@ -56,5 +60,9 @@ pub(super) async fn text(
         text.extend_from_slice(after.as_bytes());
         Ok(text.freeze())
     };
-    if bytes <= AT_ONCE_BYTES { write() } else { convert(pace.await, bytes, write).await }
+    if bytes <= AT_ONCE_BYTES {
+        write()
+    } else {
+        convert(pace.await, bytes, write).await
+    }
 }

@@ -1,5 +1,5 @@
-//! The Auth service: enables and disables authentication, logs users in, and manages users and roles. `node` and
-//! `state` decide about permissions.
+//! The Auth service: enables and disables authentication, logs users in, and manages users and
+//! roles. `node` and `state` decide about permissions.
 
 use bytes::Bytes;
 use model::{Access, AuthCommand, Identity, KeyRange, Permission, Rejection};
@@ -30,8 +30,18 @@ impl Auth {
         Some(self.context.header_now())
     }
 
-    async fn execute(&self, caller: Identity, command: AuthCommand) -> Result<Option<pb::ResponseHeader>, Status> {
-        let revision = self.context.handle().auth().change(caller, command).await.map_err(status)?;
+    async fn execute(
+        &self,
+        caller: Identity,
+        command: AuthCommand,
+    ) -> Result<Option<pb::ResponseHeader>, Status> {
+        let revision = self
+            .context
+            .handle()
+            .auth()
+            .change(caller, command)
+            .await
+            .map_err(status)?;
         Ok(Some(self.context.header(revision)))
     }
 
@@ -47,23 +57,38 @@ impl Auth {
         self.context.answer(method, request, change).await
     }
 
-    /// Hashes the password of a request. Refuses a request that has only a hash, because its user would get the empty password.
+    /// Hashes the password of a request. Refuses a request that has only a hash, because its user
+    /// would get the empty password.
     async fn hash(&self, password: String, hashed_password: &str) -> Result<Bytes, Status> {
         if password.is_empty() && !hashed_password.is_empty() {
-            return Err(Status::invalid_argument("hashedPassword is not supported: send the field password"));
+            return Err(Status::invalid_argument(
+                "hashedPassword is not supported: send the field password",
+            ));
         }
-        self.context.handle().auth().hash_password(password).await.map_err(status)
+        self.context
+            .handle()
+            .auth()
+            .hash_password(password)
+            .await
+            .map_err(status)
     }
 }
 
 fn from_wire(permission: Option<authpb::Permission>) -> Result<Permission, Rejection> {
-    let authpb::Permission { perm_type, key, range_end } = permission.ok_or(Rejection::PermissionNotGiven)?;
+    let authpb::Permission {
+        perm_type,
+        key,
+        range_end,
+    } = permission.ok_or(Rejection::PermissionNotGiven)?;
     let access = match Type::try_from(perm_type).map_err(|_| Rejection::InvalidAuthManagement)? {
         Type::Read => Access::Read,
         Type::Write => Access::Write,
         Type::Readwrite => Access::ReadWrite,
     };
-    Ok(Permission { access, range: KeyRange::from_wire(key, range_end) })
+    Ok(Permission {
+        access,
+        range: KeyRange::from_wire(key, range_end),
+    })
 }
 
 fn to_wire(permission: Permission) -> authpb::Permission {
@@ -72,88 +97,202 @@ fn to_wire(permission: Permission) -> authpb::Permission {
         Access::Write => Type::Write,
         Access::ReadWrite => Type::Readwrite,
     };
-    let (key, range_end) = (permission.range.start().clone(), permission.range.range_end());
-    authpb::Permission { perm_type: access.into(), key, range_end }
+    let key = permission.range.start().clone();
+    let range_end = permission.range.range_end();
+    authpb::Permission {
+        perm_type: access.into(),
+        key,
+        range_end,
+    }
 }
 
 #[tonic::async_trait]
 impl pb::auth_server::Auth for Auth {
-    async fn auth_enable(&self, request: Request<pb::AuthEnableRequest>) -> Answer<pb::AuthEnableResponse> {
-        self.change(Method::AuthEnable, request, |_| AuthCommand::Enable, |header| pb::AuthEnableResponse { header })
-            .await
+    async fn auth_enable(
+        &self,
+        request: Request<pb::AuthEnableRequest>,
+    ) -> Answer<pb::AuthEnableResponse> {
+        self.change(
+            Method::AuthEnable,
+            request,
+            |_| AuthCommand::Enable,
+            |header| pb::AuthEnableResponse { header },
+        )
+        .await
     }
 
-    async fn auth_disable(&self, request: Request<pb::AuthDisableRequest>) -> Answer<pb::AuthDisableResponse> {
-        self.change(Method::AuthDisable, request, |_| AuthCommand::Disable, |header| pb::AuthDisableResponse { header })
-            .await
+    async fn auth_disable(
+        &self,
+        request: Request<pb::AuthDisableRequest>,
+    ) -> Answer<pb::AuthDisableResponse> {
+        self.change(
+            Method::AuthDisable,
+            request,
+            |_| AuthCommand::Disable,
+            |header| pb::AuthDisableResponse { header },
+        )
+        .await
     }
 
-    async fn auth_status(&self, request: Request<pb::AuthStatusRequest>) -> Answer<pb::AuthStatusResponse> {
-        let answered = self.context.answer(Method::AuthStatus, request, async |caller, _| {
-            let auth = self.context.handle().auth().all(&caller).await.map_err(status)?;
-            let (enabled, auth_revision) = (auth.is_enabled(), auth.revision());
-            Ok(pb::AuthStatusResponse { header: self.header(), enabled, auth_revision })
-        });
+    async fn auth_status(
+        &self,
+        request: Request<pb::AuthStatusRequest>,
+    ) -> Answer<pb::AuthStatusResponse> {
+        let answered = self
+            .context
+            .answer(Method::AuthStatus, request, async |caller, _| {
+                let auth = self
+                    .context
+                    .handle()
+                    .auth()
+                    .all(&caller)
+                    .await
+                    .map_err(status)?;
+                let enabled = auth.is_enabled();
+                let auth_revision = auth.revision();
+                Ok(pb::AuthStatusResponse {
+                    header: self.header(),
+                    enabled,
+                    auth_revision,
+                })
+            });
         answered.await
     }
 
     /// Logs a user in. The request needs no token.
-    async fn authenticate(&self, request: Request<pb::AuthenticateRequest>) -> Answer<pb::AuthenticateResponse> {
+    async fn authenticate(
+        &self,
+        request: Request<pb::AuthenticateRequest>,
+    ) -> Answer<pb::AuthenticateResponse> {
         let call = self.context.unary(Method::Authenticate, &request);
         let answer = async {
             self.context.admit(request.metadata())?;
-            let login = self.context.begin_login(request.extensions(), &request.get_ref().name).await;
+            let login = self
+                .context
+                .begin_login(request.extensions(), &request.get_ref().name)
+                .await;
             let priority = login.as_ref().map_or(LoginPriority::High, Login::priority);
             let pb::AuthenticateRequest { name, password } = request.into_inner();
-            let authenticated = self.context.handle().auth().authenticate(name, password, priority).await;
+            let authenticated = self
+                .context
+                .handle()
+                .auth()
+                .authenticate(name, password, priority)
+                .await;
             let (revision, token) = authenticated.map_err(status)?;
             login.into_iter().for_each(Login::succeed);
-            Ok(pb::AuthenticateResponse { header: Some(self.context.header(revision)), token })
+            Ok(pb::AuthenticateResponse {
+                header: Some(self.context.header(revision)),
+                token,
+            })
         };
         call.answer(answer.await)
     }
 
-    async fn user_add(&self, request: Request<pb::AuthUserAddRequest>) -> Answer<pb::AuthUserAddResponse> {
-        let answered = self.context.answer(Method::UserAdd, request, async |caller, asked| {
-            let pb::AuthUserAddRequest { name, password, options, hashed_password } = asked;
-            let has_password = !options.is_some_and(|options| options.no_password);
-            let password = if has_password { Some(self.hash(password, &hashed_password).await?) } else { None };
-            let header = self.execute(caller, AuthCommand::UserAdd { name, password }).await?;
-            Ok(pb::AuthUserAddResponse { header })
-        });
+    async fn user_add(
+        &self,
+        request: Request<pb::AuthUserAddRequest>,
+    ) -> Answer<pb::AuthUserAddResponse> {
+        let answered = self
+            .context
+            .answer(Method::UserAdd, request, async |caller, asked| {
+                let pb::AuthUserAddRequest {
+                    name,
+                    password,
+                    options,
+                    hashed_password,
+                } = asked;
+                let has_password = !options.is_some_and(|options| options.no_password);
+                let password = if has_password {
+                    Some(self.hash(password, &hashed_password).await?)
+                } else {
+                    None
+                };
+                let header = self
+                    .execute(caller, AuthCommand::UserAdd { name, password })
+                    .await?;
+                Ok(pb::AuthUserAddResponse { header })
+            });
         answered.await
     }
 
-    async fn user_get(&self, request: Request<pb::AuthUserGetRequest>) -> Answer<pb::AuthUserGetResponse> {
-        let answered = self.context.answer(Method::UserGet, request, async |caller, asked| {
-            let roles = self.context.handle().auth().user_roles(&caller, &asked.name).await.map_err(status)?;
-            Ok(pb::AuthUserGetResponse { header: self.header(), roles })
-        });
+    async fn user_get(
+        &self,
+        request: Request<pb::AuthUserGetRequest>,
+    ) -> Answer<pb::AuthUserGetResponse> {
+        let answered = self
+            .context
+            .answer(Method::UserGet, request, async |caller, asked| {
+                let roles = self
+                    .context
+                    .handle()
+                    .auth()
+                    .user_roles(&caller, &asked.name)
+                    .await
+                    .map_err(status)?;
+                Ok(pb::AuthUserGetResponse {
+                    header: self.header(),
+                    roles,
+                })
+            });
         answered.await
     }
 
-    async fn user_list(&self, request: Request<pb::AuthUserListRequest>) -> Answer<pb::AuthUserListResponse> {
-        let answered = self.context.answer(Method::UserList, request, async |caller, _| {
-            let auth = self.context.handle().auth().all(&caller).await.map_err(status)?;
-            Ok(pb::AuthUserListResponse { header: self.header(), users: auth.users().map(str::to_owned).collect() })
-        });
+    async fn user_list(
+        &self,
+        request: Request<pb::AuthUserListRequest>,
+    ) -> Answer<pb::AuthUserListResponse> {
+        let answered = self
+            .context
+            .answer(Method::UserList, request, async |caller, _| {
+                let auth = self
+                    .context
+                    .handle()
+                    .auth()
+                    .all(&caller)
+                    .await
+                    .map_err(status)?;
+                Ok(pb::AuthUserListResponse {
+                    header: self.header(),
+                    users: auth.users().map(str::to_owned).collect(),
+                })
+            });
         answered.await
     }
 
-    async fn user_delete(&self, request: Request<pb::AuthUserDeleteRequest>) -> Answer<pb::AuthUserDeleteResponse> {
-        let command = |asked: pb::AuthUserDeleteRequest| AuthCommand::UserDelete { name: asked.name };
-        self.change(Method::UserDelete, request, command, |header| pb::AuthUserDeleteResponse { header }).await
+    async fn user_delete(
+        &self,
+        request: Request<pb::AuthUserDeleteRequest>,
+    ) -> Answer<pb::AuthUserDeleteResponse> {
+        let command =
+            |asked: pb::AuthUserDeleteRequest| AuthCommand::UserDelete { name: asked.name };
+        self.change(Method::UserDelete, request, command, |header| {
+            pb::AuthUserDeleteResponse { header }
+        })
+        .await
     }
 
     async fn user_change_password(
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
     ) -> Answer<pb::AuthUserChangePasswordResponse> {
-        let answered = self.context.answer(Method::UserChangePassword, request, async |caller, asked| {
-            let password = self.hash(asked.password, &asked.hashed_password).await?;
-            let header = self.execute(caller, AuthCommand::UserChangePassword { name: asked.name, password }).await?;
-            Ok(pb::AuthUserChangePasswordResponse { header })
-        });
+        let answered = self.context.answer(
+            Method::UserChangePassword,
+            request,
+            async |caller, asked| {
+                let password = self.hash(asked.password, &asked.hashed_password).await?;
+                let header = self
+                    .execute(
+                        caller,
+                        AuthCommand::UserChangePassword {
+                            name: asked.name,
+                            password,
+                        },
+                    )
+                    .await?;
+                Ok(pb::AuthUserChangePasswordResponse { header })
+            },
+        );
         answered.await
     }
 
@@ -161,54 +300,113 @@ impl pb::auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
     ) -> Answer<pb::AuthUserGrantRoleResponse> {
-        let command = |pb::AuthUserGrantRoleRequest { user, role }| AuthCommand::UserGrantRole { user, role };
-        self.change(Method::UserGrantRole, request, command, |header| pb::AuthUserGrantRoleResponse { header }).await
+        let command =
+            |pb::AuthUserGrantRoleRequest { user, role }| AuthCommand::UserGrantRole { user, role };
+        self.change(Method::UserGrantRole, request, command, |header| {
+            pb::AuthUserGrantRoleResponse { header }
+        })
+        .await
     }
 
     async fn user_revoke_role(
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
     ) -> Answer<pb::AuthUserRevokeRoleResponse> {
-        let command = |pb::AuthUserRevokeRoleRequest { name, role }| AuthCommand::UserRevokeRole { user: name, role };
-        self.change(Method::UserRevokeRole, request, command, |header| pb::AuthUserRevokeRoleResponse { header }).await
+        let command = |pb::AuthUserRevokeRoleRequest { name, role }| AuthCommand::UserRevokeRole {
+            user: name,
+            role,
+        };
+        self.change(Method::UserRevokeRole, request, command, |header| {
+            pb::AuthUserRevokeRoleResponse { header }
+        })
+        .await
     }
 
-    async fn role_add(&self, request: Request<pb::AuthRoleAddRequest>) -> Answer<pb::AuthRoleAddResponse> {
+    async fn role_add(
+        &self,
+        request: Request<pb::AuthRoleAddRequest>,
+    ) -> Answer<pb::AuthRoleAddResponse> {
         let command = |asked: pb::AuthRoleAddRequest| AuthCommand::RoleAdd { name: asked.name };
-        self.change(Method::RoleAdd, request, command, |header| pb::AuthRoleAddResponse { header }).await
+        self.change(Method::RoleAdd, request, command, |header| {
+            pb::AuthRoleAddResponse { header }
+        })
+        .await
     }
 
-    async fn role_get(&self, request: Request<pb::AuthRoleGetRequest>) -> Answer<pb::AuthRoleGetResponse> {
-        let answered = self.context.answer(Method::RoleGet, request, async |caller, asked| {
-            let permissions =
-                self.context.handle().auth().role_permissions(&caller, &asked.role).await.map_err(status)?;
-            Ok(pb::AuthRoleGetResponse { header: self.header(), perm: permissions.into_iter().map(to_wire).collect() })
-        });
+    async fn role_get(
+        &self,
+        request: Request<pb::AuthRoleGetRequest>,
+    ) -> Answer<pb::AuthRoleGetResponse> {
+        let answered = self
+            .context
+            .answer(Method::RoleGet, request, async |caller, asked| {
+                let permissions = self
+                    .context
+                    .handle()
+                    .auth()
+                    .role_permissions(&caller, &asked.role)
+                    .await
+                    .map_err(status)?;
+                Ok(pb::AuthRoleGetResponse {
+                    header: self.header(),
+                    perm: permissions.into_iter().map(to_wire).collect(),
+                })
+            });
         answered.await
     }
 
-    async fn role_list(&self, request: Request<pb::AuthRoleListRequest>) -> Answer<pb::AuthRoleListResponse> {
-        let answered = self.context.answer(Method::RoleList, request, async |caller, _| {
-            let auth = self.context.handle().auth().all(&caller).await.map_err(status)?;
-            Ok(pb::AuthRoleListResponse { header: self.header(), roles: auth.roles().map(str::to_owned).collect() })
-        });
+    async fn role_list(
+        &self,
+        request: Request<pb::AuthRoleListRequest>,
+    ) -> Answer<pb::AuthRoleListResponse> {
+        let answered = self
+            .context
+            .answer(Method::RoleList, request, async |caller, _| {
+                let auth = self
+                    .context
+                    .handle()
+                    .auth()
+                    .all(&caller)
+                    .await
+                    .map_err(status)?;
+                Ok(pb::AuthRoleListResponse {
+                    header: self.header(),
+                    roles: auth.roles().map(str::to_owned).collect(),
+                })
+            });
         answered.await
     }
 
-    async fn role_delete(&self, request: Request<pb::AuthRoleDeleteRequest>) -> Answer<pb::AuthRoleDeleteResponse> {
-        let command = |asked: pb::AuthRoleDeleteRequest| AuthCommand::RoleDelete { name: asked.role };
-        self.change(Method::RoleDelete, request, command, |header| pb::AuthRoleDeleteResponse { header }).await
+    async fn role_delete(
+        &self,
+        request: Request<pb::AuthRoleDeleteRequest>,
+    ) -> Answer<pb::AuthRoleDeleteResponse> {
+        let command =
+            |asked: pb::AuthRoleDeleteRequest| AuthCommand::RoleDelete { name: asked.role };
+        self.change(Method::RoleDelete, request, command, |header| {
+            pb::AuthRoleDeleteResponse { header }
+        })
+        .await
     }
 
     async fn role_grant_permission(
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
     ) -> Answer<pb::AuthRoleGrantPermissionResponse> {
-        let answered = self.context.answer(Method::RoleGrantPermission, request, async |caller, asked| {
-            let permission = from_wire(asked.perm).map_err(status)?;
-            let command = AuthCommand::RoleGrantPermission { role: asked.name, permission };
-            Ok(pb::AuthRoleGrantPermissionResponse { header: self.execute(caller, command).await? })
-        });
+        let answered = self.context.answer(
+            Method::RoleGrantPermission,
+            request,
+            async |caller, asked| {
+                let permission = from_wire(asked.perm).map_err(status)?;
+                let command = AuthCommand::RoleGrantPermission {
+                    role: asked.name,
+                    permission,
+                };
+                Ok(pb::AuthRoleGrantPermissionResponse {
+                    header: self.execute(caller, command).await?,
+                })
+            },
+        );
         answered.await
     }
 
@@ -216,11 +414,18 @@ impl pb::auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
     ) -> Answer<pb::AuthRoleRevokePermissionResponse> {
-        let command = |pb::AuthRoleRevokePermissionRequest { role, key, range_end }| {
-            AuthCommand::RoleRevokePermission { role, range: KeyRange::from_wire(key, range_end) }
+        let command = |pb::AuthRoleRevokePermissionRequest {
+                           role,
+                           key,
+                           range_end,
+                       }| {
+            AuthCommand::RoleRevokePermission {
+                role,
+                range: KeyRange::from_wire(key, range_end),
+            }
         };
-        self.change(Method::RoleRevokePermission, request, command, |header| pb::AuthRoleRevokePermissionResponse {
-            header,
+        self.change(Method::RoleRevokePermission, request, command, |header| {
+            pb::AuthRoleRevokePermissionResponse { header }
         })
         .await
     }

@@ -21,13 +21,23 @@ impl Cluster {
         Self { context }
     }
 
-    async fn change(&self, caller: &Identity, change: MemberChange) -> Result<Vec<pb::Member>, Status> {
-        self.context.handle().auth().confirm_root(caller).await.map_err(status)?;
+    async fn change(
+        &self,
+        caller: &Identity,
+        change: MemberChange,
+    ) -> Result<Vec<pb::Member>, Status> {
+        self.context
+            .handle()
+            .auth()
+            .confirm_root(caller)
+            .await
+            .map_err(status)?;
         let changed = self.context.handle().cluster().change_members(change).await;
         changed.map(members).map_err(members_status)
     }
 
-    /// The header of this service's answers. It has no revision, because they are not about the store.
+    /// The header of this service's answers. It has no revision, because they are not about the
+    /// store.
     fn header(&self) -> Option<pb::ResponseHeader> {
         Some(self.context.header(Revision::ZERO))
     }
@@ -46,54 +56,119 @@ fn members(members: Vec<Member>) -> Vec<pb::Member> {
 
 #[tonic::async_trait]
 impl pb::cluster_server::Cluster for Cluster {
-    async fn member_list(&self, request: Request<pb::MemberListRequest>) -> Answer<pb::MemberListResponse> {
-        let answered = self.context.answer(Method::MemberList, request, async |_, request| {
-            if request.linearizable {
-                self.context.handle().confirm_reads().await.map_err(status)?;
-            }
-            let members = members(self.context.handle().cluster().members());
-            Ok(pb::MemberListResponse { header: self.header(), members })
-        });
+    async fn member_list(
+        &self,
+        request: Request<pb::MemberListRequest>,
+    ) -> Answer<pb::MemberListResponse> {
+        let answered = self
+            .context
+            .answer(Method::MemberList, request, async |_, request| {
+                if request.linearizable {
+                    self.context
+                        .handle()
+                        .confirm_reads()
+                        .await
+                        .map_err(status)?;
+                }
+                let members = members(self.context.handle().cluster().members());
+                Ok(pb::MemberListResponse {
+                    header: self.header(),
+                    members,
+                })
+            });
         answered.await
     }
 
-    async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Answer<pb::MemberAddResponse> {
-        let answered = self.context.answer(Method::MemberAdd, request, async |caller, request| {
-            let pb::MemberAddRequest { peer_ur_ls, is_learner } = request;
-            check_peer_urls(&peer_ur_ls)?;
-            self.context.handle().auth().confirm_root(&caller).await.map_err(status)?;
-            let added = self.context.handle().cluster().add_member(peer_ur_ls, is_learner).await;
-            let (id, all) = added.map_err(members_status)?;
-            let all = members(all);
-            let member = all.iter().find(|member| member.id == id.get()).cloned();
-            Ok(pb::MemberAddResponse { header: self.header(), member, members: all })
-        });
+    async fn member_add(
+        &self,
+        request: Request<pb::MemberAddRequest>,
+    ) -> Answer<pb::MemberAddResponse> {
+        let answered = self
+            .context
+            .answer(Method::MemberAdd, request, async |caller, request| {
+                let pb::MemberAddRequest {
+                    peer_ur_ls,
+                    is_learner,
+                } = request;
+                check_peer_urls(&peer_ur_ls)?;
+                self.context
+                    .handle()
+                    .auth()
+                    .confirm_root(&caller)
+                    .await
+                    .map_err(status)?;
+                let added = self
+                    .context
+                    .handle()
+                    .cluster()
+                    .add_member(peer_ur_ls, is_learner)
+                    .await;
+                let (id, all) = added.map_err(members_status)?;
+                let all = members(all);
+                let member = all.iter().find(|member| member.id == id.get()).cloned();
+                Ok(pb::MemberAddResponse {
+                    header: self.header(),
+                    member,
+                    members: all,
+                })
+            });
         answered.await
     }
 
-    async fn member_remove(&self, request: Request<pb::MemberRemoveRequest>) -> Answer<pb::MemberRemoveResponse> {
-        let answered = self.context.answer(Method::MemberRemove, request, async |caller, request| {
-            let members = self.change(&caller, MemberChange::Remove(MemberId::new(request.id))).await?;
-            Ok(pb::MemberRemoveResponse { header: self.header(), members })
-        });
+    async fn member_remove(
+        &self,
+        request: Request<pb::MemberRemoveRequest>,
+    ) -> Answer<pb::MemberRemoveResponse> {
+        let answered =
+            self.context
+                .answer(Method::MemberRemove, request, async |caller, request| {
+                    let members = self
+                        .change(&caller, MemberChange::Remove(MemberId::new(request.id)))
+                        .await?;
+                    Ok(pb::MemberRemoveResponse {
+                        header: self.header(),
+                        members,
+                    })
+                });
         answered.await
     }
 
-    async fn member_update(&self, request: Request<pb::MemberUpdateRequest>) -> Answer<pb::MemberUpdateResponse> {
-        let answered = self.context.answer(Method::MemberUpdate, request, async |caller, request| {
-            let pb::MemberUpdateRequest { id, peer_ur_ls } = request;
-            check_peer_urls(&peer_ur_ls)?;
-            let change = MemberChange::Update { id: MemberId::new(id), peer_urls: peer_ur_ls };
-            Ok(pb::MemberUpdateResponse { header: self.header(), members: self.change(&caller, change).await? })
-        });
+    async fn member_update(
+        &self,
+        request: Request<pb::MemberUpdateRequest>,
+    ) -> Answer<pb::MemberUpdateResponse> {
+        let answered =
+            self.context
+                .answer(Method::MemberUpdate, request, async |caller, request| {
+                    let pb::MemberUpdateRequest { id, peer_ur_ls } = request;
+                    check_peer_urls(&peer_ur_ls)?;
+                    let change = MemberChange::Update {
+                        id: MemberId::new(id),
+                        peer_urls: peer_ur_ls,
+                    };
+                    Ok(pb::MemberUpdateResponse {
+                        header: self.header(),
+                        members: self.change(&caller, change).await?,
+                    })
+                });
         answered.await
     }
 
-    async fn member_promote(&self, request: Request<pb::MemberPromoteRequest>) -> Answer<pb::MemberPromoteResponse> {
-        let answered = self.context.answer(Method::MemberPromote, request, async |caller, request| {
-            let members = self.change(&caller, MemberChange::Promote(MemberId::new(request.id))).await?;
-            Ok(pb::MemberPromoteResponse { header: self.header(), members })
-        });
+    async fn member_promote(
+        &self,
+        request: Request<pb::MemberPromoteRequest>,
+    ) -> Answer<pb::MemberPromoteResponse> {
+        let answered =
+            self.context
+                .answer(Method::MemberPromote, request, async |caller, request| {
+                    let members = self
+                        .change(&caller, MemberChange::Promote(MemberId::new(request.id)))
+                        .await?;
+                    Ok(pb::MemberPromoteResponse {
+                        header: self.header(),
+                        members,
+                    })
+                });
         answered.await
     }
 }

@@ -1,4 +1,5 @@
-//! Bidirectional streams: a [`Conversation`] produces the answers, and the call is counted to its end.
+//! Bidirectional streams: a [`Conversation`] produces the answers, and the call is counted to its
+//! end.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -19,13 +20,17 @@ pub(crate) trait Conversation: Send + 'static {
     /// The type of an answer.
     type Answer: Message + 'static;
 
-    /// Whether a small answer still has to wait for the pace of its user. One write can cause thousands.
+    /// Whether a small answer still has to wait for the pace of its user. One write can cause
+    /// thousands.
     fn is_paced(_answer: &Self::Answer) -> bool {
         true
     }
 
     /// The next answer; `None` at the end. It is not called again after the end or an error.
-    fn next(&mut self, call: &StreamCall) -> impl Future<Output = Result<Option<Self::Answer>, Status>> + Send;
+    fn next(
+        &mut self,
+        call: &StreamCall,
+    ) -> impl Future<Output = Result<Option<Self::Answer>, Status>> + Send;
 }
 
 /// The response with the answers of `conversation`.
@@ -61,10 +66,12 @@ fn stream<C: Conversation>(
             };
             match next {
                 // On the heap, because each stream has this future.
-                Ok(Some(answer)) if large.is_large(&answer) => match Box::pin(large.send(|| [answer].into())).await {
-                    Ok(_) => call.sent(),
-                    Err(status) => break status,
-                },
+                Ok(Some(answer)) if large.is_large(&answer) => {
+                    match Box::pin(large.send(|| [answer].into())).await {
+                        Ok(_) => call.sent(),
+                        Err(status) => break status,
+                    }
+                }
                 Ok(Some(answer)) => {
                     if C::is_paced(&answer) && large.is_small_paced(has_waited) {
                         Box::pin(large.pace_small(answer.encoded_len())).await;
@@ -112,7 +119,11 @@ mod tests {
     async fn small_answers_pause_only_if_they_are_compressed() {
         for compression in [None, Some(Gzip)] {
             let large = LargeMessages::new(&Extensions::new(), compression, &Paces::default());
-            let answers = stream(Endless, Calls::new(&Arc::default()).stream(Method::Watch), large);
+            let answers = stream(
+                Endless,
+                Calls::new(&Arc::default()).stream(Method::Watch),
+                large,
+            );
             let begun = tokio::time::Instant::now();
             answers.take(1000).count().await;
             assert_eq!(begun.elapsed().is_zero(), compression.is_none());
@@ -122,7 +133,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn other_tasks_run_between_compressed_answers_that_take_longer_than_their_estimate() {
         let large = LargeMessages::new(&Extensions::new(), Some(Gzip), &Paces::default());
-        let mut answers = stream(Endless, Calls::new(&Arc::default()).stream(Method::Watch), large);
+        let mut answers = stream(
+            Endless,
+            Calls::new(&Arc::default()).stream(Method::Watch),
+            large,
+        );
         let mut in_a_row = 0;
         while answers.next().now_or_never().is_some() {
             // The time of the compression.
@@ -154,10 +169,18 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn answers_that_wake_a_stream_pause_only_for_an_authenticated_user() {
         for user in ["", "busy"] {
-            let (paces, begun) = (Paces::default(), tokio::time::Instant::now());
+            let paces = Paces::default();
+            let begun = tokio::time::Instant::now();
             let large = LargeMessages::new(&Extensions::new(), None, &paces);
             large.set_user(&paces, user);
-            stream(Woken, Calls::new(&Arc::default()).stream(Method::Watch), large).take(1000).count().await;
+            stream(
+                Woken,
+                Calls::new(&Arc::default()).stream(Method::Watch),
+                large,
+            )
+            .take(1000)
+            .count()
+            .await;
             assert_eq!(begun.elapsed().is_zero(), user.is_empty());
         }
     }

@@ -45,10 +45,14 @@ const SERVED: [&str; 8] = [
 ];
 
 /// Ready-made services of tonic.
-const READY_MADE: [&str; 3] =
-    [HealthServer::<()>::NAME, "grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection"];
+const READY_MADE: [&str; 3] = [
+    HealthServer::<()>::NAME,
+    "grpc.reflection.v1.ServerReflection",
+    "grpc.reflection.v1alpha.ServerReflection",
+];
 
-/// tonic's servers share no trait with this method. Requests arrive plain, because their body inflates them.
+/// tonic's servers share no trait with this method. Requests arrive plain, because their body
+/// inflates them.
 macro_rules! open_to_gzip {
     ($server:expr) => {
         $server.send_compressed(CompressionEncoding::Gzip)
@@ -76,7 +80,8 @@ impl Services {
         // The body refuses a message that is too large. tonic's own limit must not be lower.
         macro_rules! serve {
             ($server:ident, $service:ident) => {
-                open_to_gzip!($server::new($service::new(context.clone()))).max_decoding_message_size(message_bytes_max)
+                open_to_gzip!($server::new($service::new(context.clone())))
+                    .max_decoding_message_size(message_bytes_max)
             };
         }
         Self {
@@ -110,7 +115,9 @@ impl Services {
 
 /// The service in a path such as "/package.Service/Method".
 fn service_name(path: &str) -> &str {
-    path.strip_prefix('/').and_then(|path| path.rsplit_once('/')).map_or("", |(service, _)| service)
+    path.strip_prefix('/')
+        .and_then(|path| path.rsplit_once('/'))
+        .map_or("", |(service, _)| service)
 }
 
 /// Whether a service with this name exists.
@@ -125,7 +132,9 @@ fn others() -> Routes {
         let builder = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(proto::FILE_DESCRIPTOR_SET)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET);
-        SERVED.iter().fold(builder, |builder, name| builder.with_service_name(*name))
+        SERVED
+            .iter()
+            .fold(builder, |builder, name| builder.with_service_name(*name))
     };
     let valid = "the descriptors were made by the build";
     Routes::new(open_to_gzip!(health))

@@ -1,5 +1,5 @@
-//! Downgrades to an older version of etcd. As in etcd, the request is checked and recorded. The data need no
-//! conversion.
+//! Downgrades to an older version of etcd. As in etcd, the request is checked and recorded. The
+//! data need no conversion.
 
 use model::Identity;
 use proto::etcdserverpb as pb;
@@ -31,40 +31,62 @@ pub(crate) async fn answer(
         }
         Ok(DowngradeAction::Enable) => {
             let target = check(&version)?;
-            if handle.maintenance().set_downgrade_target(caller, Some(target)).await.map_err(status)? {
+            if handle
+                .maintenance()
+                .set_downgrade_target(caller, Some(target))
+                .await
+                .map_err(status)?
+            {
                 return Err(in_progress());
             }
         }
         // Cancelling succeeds even without a downgrade, as in etcd since 3.6.
         Ok(DowngradeAction::Cancel) => {
-            _ = handle.maintenance().set_downgrade_target(caller, None).await.map_err(status)?;
+            _ = handle
+                .maintenance()
+                .set_downgrade_target(caller, None)
+                .await
+                .map_err(status)?;
         }
         Err(_) => return Err(Status::invalid_argument("unknown action")),
     }
     let (major, minor) = cluster();
-    Ok(pb::DowngradeResponse { header: Some(context.header_now()), version: format!("{major}.{minor}") })
+    Ok(pb::DowngradeResponse {
+        header: Some(context.header_now()),
+        version: format!("{major}.{minor}"),
+    })
 }
 
 /// The downgrade in the answer of `Status`.
 pub(crate) fn info(context: &ServiceContext) -> pb::DowngradeInfo {
     let target = context.handle().maintenance().downgrade_target();
-    pb::DowngradeInfo { enabled: target.is_some(), target_version: target.unwrap_or_default() }
+    pb::DowngradeInfo {
+        enabled: target.is_some(),
+        target_version: target.unwrap_or_default(),
+    }
 }
 
 /// Checks that `text` is the version before the cluster's.
 fn check(text: &str) -> Result<String, Status> {
-    let (major, minor) =
-        parse(text).ok_or_else(|| Status::invalid_argument("etcdserver: wrong downgrade target version format"))?;
+    let (major, minor) = parse(text).ok_or_else(|| {
+        Status::invalid_argument("etcdserver: wrong downgrade target version format")
+    })?;
     let (cluster_major, cluster_minor) = cluster();
     if (major, Some(minor)) != (cluster_major, cluster_minor.checked_sub(1)) {
-        return Err(Status::invalid_argument("etcdserver: invalid downgrade target version"));
+        return Err(Status::invalid_argument(
+            "etcdserver: invalid downgrade target version",
+        ));
     }
     Ok(format!("{major}.{minor}.0"))
 }
 
 /// The major and minor number of a version such as "3.5" or "3.5.1".
 fn parse(text: &str) -> Option<(u32, u32)> {
-    let numbers = text.split('.').map(str::parse).collect::<Result<Vec<u32>, _>>().ok()?;
+    let numbers = text
+        .split('.')
+        .map(str::parse)
+        .collect::<Result<Vec<u32>, _>>()
+        .ok()?;
     match numbers[..] {
         [major, minor] | [major, minor, _] => Some((major, minor)),
         _ => None,
@@ -76,7 +98,10 @@ fn cluster() -> (u32, u32) {
 }
 
 fn in_progress() -> Status {
-    Status::new(Code::FailedPrecondition, "etcdserver: cluster has a downgrade job in progress")
+    Status::new(
+        Code::FailedPrecondition,
+        "etcdserver: cluster has a downgrade job in progress",
+    )
 }
 
 #[cfg(test)]
@@ -92,14 +117,24 @@ mod tests {
             ("", "etcdserver: wrong downgrade target version format"),
             ("3", "etcdserver: wrong downgrade target version format"),
             ("3.x", "etcdserver: wrong downgrade target version format"),
-            ("3.5.0.0", "etcdserver: wrong downgrade target version format"),
+            (
+                "3.5.0.0",
+                "etcdserver: wrong downgrade target version format",
+            ),
             ("3.4", "etcdserver: invalid downgrade target version"),
             ("3.6", "etcdserver: invalid downgrade target version"),
             ("2.5", "etcdserver: invalid downgrade target version"),
-            ("3.4294967295", "etcdserver: invalid downgrade target version"),
+            (
+                "3.4294967295",
+                "etcdserver: invalid downgrade target version",
+            ),
         ] {
             let status = check(text).expect_err("another");
-            assert_eq!((status.code(), status.message()), (Code::InvalidArgument, refusal), "{text}");
+            assert_eq!(
+                (status.code(), status.message()),
+                (Code::InvalidArgument, refusal),
+                "{text}"
+            );
         }
     }
 }

@@ -1,15 +1,15 @@
 //! The v3election service. It uses the same candidacies as the REST API.
 //!
 //! - A candidate only learns that it leads while its own key exists.
-//! - A call that is cancelled while it waits withdraws the candidacy. If the candidacy leads by then it remains,
-//!   because another call may have reported it.
+//! - A call that is cancelled while it waits withdraws the candidacy. If the candidacy leads by
+//!   then it remains, because another call may have reported it.
 //! - Refusals have etcd's texts and the code Unknown, as etcd's service sends them.
 
 use std::pin::pin;
 
 use model::{
-    Compare, CompareResult, Identity, KeyRange, KeyValue, LeaseId, Op, Operand, PutRequest, RangeRequest, Rejection,
-    Revision, SortOrder, SortTarget, TxnRequest,
+    Compare, CompareResult, Identity, KeyRange, KeyValue, LeaseId, Op, Operand, PutRequest,
+    RangeRequest, Rejection, Revision, SortOrder, SortTarget, TxnRequest,
 };
 use node::{CampaignRequest, ClaimOutcome, Error, KeyFollower, SessionRequest};
 use proto::v3electionpb as pb;
@@ -37,7 +37,8 @@ const LEADER_MISSING: &str = "\"leader\" field must be provided";
 /// The error for a candidacy that is gone after waiting. etcd does not check this.
 const SESSION_EXPIRED: &str = "election: session is expired";
 
-/// Size in bytes up to which the value of a waiting candidate fits into the memory that each request counts with.
+/// Size in bytes up to which the value of a waiting candidate fits into the memory that each
+/// request counts with.
 const SMALL_VALUE_BYTES: usize = 4096;
 
 /// The v3election service.
@@ -51,15 +52,31 @@ impl Election {
         Self { context }
     }
 
-    async fn answer_campaign(&self, request: Request<pb::CampaignRequest>) -> Result<pb::CampaignResponse, Status> {
+    async fn answer_campaign(
+        &self,
+        request: Request<pb::CampaignRequest>,
+    ) -> Result<pb::CampaignResponse, Status> {
         let (caller, pb::CampaignRequest { name, lease, value }) =
             self.context.accept(Method::Campaign, request).await?;
         // Copies, because each field keeps the whole message in memory, with its unknown fields.
         let [name, value] = [name, value].map(|field| bytes::Bytes::copy_from_slice(&field));
-        let reserve = || self.context.handle().reserve_followed(&caller, node::namespace_or_folder(&name), value.len());
-        let _memory = (value.len() > SMALL_VALUE_BYTES).then(reserve).transpose().map_err(status)?;
+        let reserve = || {
+            self.context.handle().reserve_followed(
+                &caller,
+                node::namespace_or_folder(&name),
+                value.len(),
+            )
+        };
+        let _memory = (value.len() > SMALL_VALUE_BYTES)
+            .then(reserve)
+            .transpose()
+            .map_err(status)?;
         let prefix = prefix_of(&name);
-        self.context.handle().locks().check_line(&caller, &prefix).map_err(status)?;
+        self.context
+            .handle()
+            .locks()
+            .check_line(&caller, &prefix)
+            .map_err(status)?;
         let session = claimant(&self.context, caller.clone(), lease).await?;
         let request = CampaignRequest {
             prefix,
@@ -71,15 +88,31 @@ impl Election {
         };
         let tenant = caller.tenant().to_owned();
         let campaign = pin!(self.context.handle().elections().campaign(caller, request));
-        match self.context.paces().run_waiting(&tenant, campaign).await.map_err(status)? {
+        match self
+            .context
+            .paces()
+            .run_waiting(&tenant, campaign)
+            .await
+            .map_err(status)?
+        {
             ClaimOutcome::Held { claim, .. } => {
-                let leader = pb::LeaderKey { name, key: claim.key, rev: claim.token.get(), lease: claim.lease.get() };
-                Ok(pb::CampaignResponse { header: Some(self.context.header(claim.revision)), leader: Some(leader) })
+                let leader = pb::LeaderKey {
+                    name,
+                    key: claim.key,
+                    rev: claim.token.get(),
+                    lease: claim.lease.get(),
+                };
+                Ok(pb::CampaignResponse {
+                    header: Some(self.context.header(claim.revision)),
+                    leader: Some(leader),
+                })
             }
             ClaimOutcome::SessionNotFound => Err(status(Rejection::LeaseNotFound)),
             ClaimOutcome::Lost => Err(Status::unknown(SESSION_EXPIRED)),
             // The wait has a limit of a year.
-            ClaimOutcome::Busy { .. } => Err(Status::deadline_exceeded("context deadline exceeded")),
+            ClaimOutcome::Busy { .. } => {
+                Err(Status::deadline_exceeded("context deadline exceeded"))
+            }
             ClaimOutcome::Queued { .. }
             | ClaimOutcome::OtherClaim
             | ClaimOutcome::Broken
@@ -92,32 +125,67 @@ impl Election {
         }
     }
 
-    /// Proclaims for a caller that may only take part. Returns the revision; `None` if the caller does not lead.
+    /// Proclaims for a caller that may only take part. Returns the revision; `None` if the caller
+    /// does not lead.
     async fn proclaim_by_recipe(
         &self,
         caller: Identity,
         leader: pb::LeaderKey,
         value: bytes::Bytes,
     ) -> Result<Option<Revision>, Error> {
-        let (handle, prefix, term) = (self.context.handle(), prefix_of(&leader.name), Revision::new(leader.rev));
-        // The recipe would refuse a former leader because of its rights to the session of the next one.
-        let own = handle.range(&caller, RangeRequest::new(KeyRange::Single(leader.key))).await?;
-        if own.kvs.first().is_none_or(|own| own.create_revision != term) {
+        let handle = self.context.handle();
+        let prefix = prefix_of(&leader.name);
+        let term = Revision::new(leader.rev);
+        // The recipe would refuse a former leader because of its rights to the session of the next
+        // one.
+        let own = handle
+            .range(&caller, RangeRequest::new(KeyRange::Single(leader.key)))
+            .await?;
+        if own
+            .kvs
+            .first()
+            .is_none_or(|own| own.create_revision != term)
+        {
             return Ok(None);
         }
         handle.locks().check_line(&caller, &prefix)?;
-        let (revision, outcome) = handle.run(caller, Proclaim { prefix, term, value, about: None }).await?;
+        let (revision, outcome) = handle
+            .run(
+                caller,
+                Proclaim {
+                    prefix,
+                    term,
+                    value,
+                    about: None,
+                },
+            )
+            .await?;
         Ok(matches!(outcome, ProclaimOutcome::Proclaimed { .. }).then_some(revision))
     }
 }
 
 /// Puts the leader's value if the candidacy is still of this term.
 fn put_of(leader: pb::LeaderKey, value: bytes::Bytes) -> TxnRequest {
-    let pb::LeaderKey { key, rev, lease, .. } = leader;
+    let pb::LeaderKey {
+        key, rev, lease, ..
+    } = leader;
     let range = KeyRange::Single(key.clone());
-    let leads = Compare { range, result: CompareResult::Equal, operand: Operand::Create(rev) };
-    let put = PutRequest { key, value, lease: LeaseId::new(lease), ..PutRequest::default() };
-    TxnRequest { compares: vec![leads], success: vec![Op::Put(put)], failure: vec![] }
+    let leads = Compare {
+        range,
+        result: CompareResult::Equal,
+        operand: Operand::Create(rev),
+    };
+    let put = PutRequest {
+        key,
+        value,
+        lease: LeaseId::new(lease),
+        ..PutRequest::default()
+    };
+    TxnRequest {
+        compares: vec![leads],
+        success: vec![Op::Put(put)],
+        failure: vec![],
+    }
 }
 
 /// A stream of leaders.
@@ -134,16 +202,24 @@ impl Observation {
     async fn untold(&mut self) -> Option<KeyValue> {
         let keys = self.follower.keys();
         // A leader remains while its key does, because new keys are younger.
-        let same = |told: &KeyValue| keys.get(&told.key).filter(|now| now.create_revision == told.create_revision);
+        let same = |told: &KeyValue| {
+            keys.get(&told.key)
+                .filter(|now| now.create_revision == told.create_revision)
+        };
         let head = match self.told.as_ref().and_then(same) {
             Some(head) => head,
             None => {
-                // The search takes all keys, and a stream that is behind would search again and again.
+                // The search takes all keys, and a stream that is behind would search again and
+                // again.
                 yield_now().await;
                 keys.first_created()?
             }
         };
-        if self.told.as_ref().is_some_and(|told| (&told.key, told.mod_revision) == (&head.key, head.mod_revision)) {
+        if self
+            .told
+            .as_ref()
+            .is_some_and(|told| (&told.key, told.mod_revision) == (&head.key, head.mod_revision))
+        {
             return None;
         }
         self.told = Some(head.clone());
@@ -151,11 +227,16 @@ impl Observation {
     }
 }
 
-/// The status that ends an observation. A client that came before authentication was enabled has to log in.
+/// The status that ends an observation. A client that came before authentication was enabled has to
+/// log in.
 fn end_status(error: Error) -> Status {
     let is_anonymous = matches!(error, Error::Rejected(Rejection::UserNameEmpty));
     let status = status(error);
-    if is_anonymous { Status::unauthenticated(status.message()) } else { status }
+    if is_anonymous {
+        Status::unauthenticated(status.message())
+    } else {
+        status
+    }
 }
 
 impl Conversation for Observation {
@@ -165,7 +246,10 @@ impl Conversation for Observation {
         loop {
             if let Some(head) = self.untold().await {
                 let header = Some(self.context.header(self.follower.keys().revision()));
-                return Ok(Some(pb::LeaderResponse { header, kv: Some(convert::key_value(head)) }));
+                return Ok(Some(pb::LeaderResponse {
+                    header,
+                    kv: Some(convert::key_value(head)),
+                }));
             }
             tokio::select! {
                 biased;
@@ -178,64 +262,119 @@ impl Conversation for Observation {
 
 #[tonic::async_trait]
 impl pb::election_server::Election for Election {
-    async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Answer<pb::CampaignResponse> {
+    async fn campaign(
+        &self,
+        request: Request<pb::CampaignRequest>,
+    ) -> Answer<pb::CampaignResponse> {
         let call = self.context.unary(Method::Campaign, &request);
-        call.answer(self.context.unless_stopping(self.answer_campaign(request)).await)
+        call.answer(
+            self.context
+                .unless_stopping(self.answer_campaign(request))
+                .await,
+        )
     }
 
-    async fn proclaim(&self, request: Request<pb::ProclaimRequest>) -> Answer<pb::ProclaimResponse> {
-        let answered = self.context.answer(Method::Proclaim, request, async |caller, request| {
-            let leader = request.leader.ok_or_else(|| Status::unknown(LEADER_MISSING))?;
-            let revision = if needs_recipe(&caller, &leader.key) {
-                Box::pin(self.proclaim_by_recipe(caller, leader, request.value)).await.map_err(status)?
-            } else {
-                let done = self.context.handle().txn(caller, put_of(leader, request.value)).await.map_err(status)?;
-                done.succeeded.then_some(done.revision)
-            };
-            let revision = revision.ok_or_else(|| Status::unknown(NOT_LEADER))?;
-            Ok(pb::ProclaimResponse { header: Some(self.context.header(revision)) })
-        });
+    async fn proclaim(
+        &self,
+        request: Request<pb::ProclaimRequest>,
+    ) -> Answer<pb::ProclaimResponse> {
+        let answered = self
+            .context
+            .answer(Method::Proclaim, request, async |caller, request| {
+                let leader = request
+                    .leader
+                    .ok_or_else(|| Status::unknown(LEADER_MISSING))?;
+                let revision = if needs_recipe(&caller, &leader.key) {
+                    Box::pin(self.proclaim_by_recipe(caller, leader, request.value))
+                        .await
+                        .map_err(status)?
+                } else {
+                    let done = self
+                        .context
+                        .handle()
+                        .txn(caller, put_of(leader, request.value))
+                        .await
+                        .map_err(status)?;
+                    done.succeeded.then_some(done.revision)
+                };
+                let revision = revision.ok_or_else(|| Status::unknown(NOT_LEADER))?;
+                Ok(pb::ProclaimResponse {
+                    header: Some(self.context.header(revision)),
+                })
+            });
         answered.await
     }
 
     async fn leader(&self, request: Request<pb::LeaderRequest>) -> Answer<pb::LeaderResponse> {
-        let answered = self.context.answer(Method::Leader, request, async |caller, request| {
-            let range = RangeRequest {
-                order: SortOrder::Ascend,
-                target: SortTarget::Create,
-                ..RangeRequest::new(KeyRange::prefix(prefix_of(&request.name))).with_limit(1)
-            };
-            let read = self.context.handle().range(&caller, range).await.map_err(status)?;
-            let leader = read.kvs.into_iter().next().ok_or_else(|| Status::unknown(NO_LEADER))?;
-            let kv = Some(convert::key_value(leader));
-            Ok(pb::LeaderResponse { header: Some(self.context.header(read.revision)), kv })
-        });
+        let answered = self
+            .context
+            .answer(Method::Leader, request, async |caller, request| {
+                let range = RangeRequest {
+                    order: SortOrder::Ascend,
+                    target: SortTarget::Create,
+                    ..RangeRequest::new(KeyRange::prefix(prefix_of(&request.name))).with_limit(1)
+                };
+                let read = self
+                    .context
+                    .handle()
+                    .range(&caller, range)
+                    .await
+                    .map_err(status)?;
+                let leader = read
+                    .kvs
+                    .into_iter()
+                    .next()
+                    .ok_or_else(|| Status::unknown(NO_LEADER))?;
+                let kv = Some(convert::key_value(leader));
+                Ok(pb::LeaderResponse {
+                    header: Some(self.context.header(read.revision)),
+                    kv,
+                })
+            });
         answered.await
     }
 
     type ObserveStream = BoxStream<pb::LeaderResponse>;
 
     async fn observe(&self, request: Request<pb::LeaderRequest>) -> Answer<Self::ObserveStream> {
-        let begun = self.context.stream(Method::Observe, request, async |caller, request, end| {
-            let range = KeyRange::prefix(prefix_of(&request.name));
-            let follower = self.context.handle().follow_keys(&caller, range).await.map_err(status)?;
-            Ok(Observation { context: self.context.clone(), follower, end, told: None })
-        });
+        let begun = self
+            .context
+            .stream(Method::Observe, request, async |caller, request, end| {
+                let range = KeyRange::prefix(prefix_of(&request.name));
+                let follower = self
+                    .context
+                    .handle()
+                    .follow_keys(&caller, range)
+                    .await
+                    .map_err(status)?;
+                Ok(Observation {
+                    context: self.context.clone(),
+                    follower,
+                    end,
+                    told: None,
+                })
+            });
         begun.await
     }
 
     /// Resigns. As in etcd, resigning from a past term succeeds.
     async fn resign(&self, request: Request<pb::ResignRequest>) -> Answer<pb::ResignResponse> {
-        let answered = self.context.answer(Method::Resign, request, async |caller, request| {
-            let leader = request.leader.ok_or_else(|| Status::unknown(LEADER_MISSING))?;
-            self.context
-                .handle()
-                .elections()
-                .resign(caller, leader.key, Revision::new(leader.rev))
-                .await
-                .map_err(status)?;
-            Ok(pb::ResignResponse { header: Some(self.context.header_now()) })
-        });
+        let answered = self
+            .context
+            .answer(Method::Resign, request, async |caller, request| {
+                let leader = request
+                    .leader
+                    .ok_or_else(|| Status::unknown(LEADER_MISSING))?;
+                self.context
+                    .handle()
+                    .elections()
+                    .resign(caller, leader.key, Revision::new(leader.rev))
+                    .await
+                    .map_err(status)?;
+                Ok(pb::ResignResponse {
+                    header: Some(self.context.header_now()),
+                })
+            });
         answered.await
     }
 }

@@ -1,7 +1,8 @@
-//! Compression of messages, as in grpc-go and so in etcd: a client that sends gzip gets gzip, even if it accepts other
-//! encodings.
+//! Compression of messages, as in grpc-go and so in etcd: a client that sends gzip gets gzip, even
+//! if it accepts other encodings.
 //!
-//! tonic would inflate a request in one call, which can take seconds. So [`Inflater`] does it in short steps.
+//! tonic would inflate a request in one call, which can take seconds. So [`Inflater`] does it in
+//! short steps.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -29,13 +30,15 @@ const ACCEPTED: HeaderName = HeaderName::from_static("grpc-accept-encoding");
 
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 
-/// Number of compressed bytes in one step. They can have 1,600 blocks or inflate to 2 MiB, which takes a few milliseconds.
+/// Number of compressed bytes in one step. They can have 1,600 blocks or inflate to 2 MiB, which
+/// takes a few milliseconds.
 const STEP_BYTES: usize = 2 * 1024;
 
 /// Memory of a decoder between two steps.
 const DECODER_BYTES: usize = 80 * 1024;
 
-/// Inflates the requests of one call. The largest one counts in the memory of the address until the last clone is dropped.
+/// Inflates the requests of one call. The largest one counts in the memory of the address until the
+/// last clone is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Inflater(Arc<Mutex<MemoryShare>>);
 
@@ -44,22 +47,35 @@ impl Inflater {
         Self(Arc::new(Mutex::new(share)))
     }
 
-    /// Converts a compressed message to a plain one, both with their prefix. Each step takes a turn of the address.
+    /// Converts a compressed message to a plain one, both with their prefix. Each step takes a turn
+    /// of the address.
     ///
     /// # Errors
     ///
-    /// The message is invalid, or inflates to more than `bytes_max` bytes. The address has reached its memory limit.
+    /// The message is invalid, or inflates to more than `bytes_max` bytes. The address has reached
+    /// its memory limit.
     pub(crate) async fn inflate(&self, message: Bytes, bytes_max: usize) -> Result<Bytes, Status> {
         let pace = self.0.lock().pace();
-        let (mut rest, mut unfinished) = (&message[PREFIX_BYTES..], None);
+        let mut rest = &message[PREFIX_BYTES..];
+        let mut unfinished = None;
         loop {
             let step = async {
-                let new = || Box::new(GzDecoder::new(vec![0_u8; PREFIX_BYTES].limit(bytes_max).writer()));
+                let new = || {
+                    Box::new(GzDecoder::new(
+                        vec![0_u8; PREFIX_BYTES].limit(bytes_max).writer(),
+                    ))
+                };
                 let mut decoder = unfinished.take().unwrap_or_else(new);
                 let (piece, later) = rest.split_at(rest.len().min(STEP_BYTES));
                 rest = later;
                 let written = decoder.write_all(piece);
-                let written = written.and_then(|()| if rest.is_empty() { decoder.try_finish() } else { Ok(()) });
+                let written = written.and_then(|()| {
+                    if rest.is_empty() {
+                        decoder.try_finish()
+                    } else {
+                        Ok(())
+                    }
+                });
                 let output = decoder.get_mut().get_mut();
                 written.map_err(|error| refusal(&error, output.remaining_mut() == 0, bytes_max))?;
                 let working = if rest.is_empty() { 0 } else { DECODER_BYTES };
@@ -68,7 +84,8 @@ impl Inflater {
                 }
                 if rest.is_empty() {
                     let plain = std::mem::take(output.get_mut());
-                    // Many such messages fit into one read. The runtime must read other sockets between their decodings.
+                    // Many such messages fit into one read. The runtime must read other sockets
+                    // between their decodings.
                     if plain.len() > STEP_BYTES {
                         yield_now().await;
                     }
@@ -78,7 +95,8 @@ impl Inflater {
                 Ok(None)
             };
             if let Some(mut plain) = pace.run_large(step).await? {
-                let length = u32::try_from(plain.len() - PREFIX_BYTES).map_err(|_| too_large(bytes_max))?;
+                let length =
+                    u32::try_from(plain.len() - PREFIX_BYTES).map_err(|_| too_large(bytes_max))?;
                 plain[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
                 return Ok(plain.into());
             }
@@ -92,14 +110,19 @@ fn refusal(error: &io::Error, is_full: bool, bytes_max: usize) -> Status {
     if is_full {
         return too_large(bytes_max);
     }
-    Status::internal(format!("grpc: failed to decompress the received message: {error}"))
+    Status::internal(format!(
+        "grpc: failed to decompress the received message: {error}"
+    ))
 }
 
 fn too_large(bytes_max: usize) -> Status {
-    Status::resource_exhausted(format!("grpc: received message after decompression larger than max {bytes_max}"))
+    Status::resource_exhausted(format!(
+        "grpc: received message after decompression larger than max {bytes_max}"
+    ))
 }
 
-/// Sets the encoding of the answer in the headers of a request. Returns whether the call needs an [`Inflater`].
+/// Sets the encoding of the answer in the headers of a request. Returns whether the call needs an
+/// [`Inflater`].
 ///
 /// # Errors
 ///
@@ -115,12 +138,16 @@ pub(crate) fn settle(headers: &mut HeaderMap) -> Result<bool, Status> {
         }
         Some(other) => {
             let other = String::from_utf8_lossy(other);
-            Err(Status::unimplemented(format!("grpc: Decompressor is not installed for grpc-encoding {other:?}")))
+            Err(Status::unimplemented(format!(
+                "grpc: Decompressor is not installed for grpc-encoding {other:?}"
+            )))
         }
     }
 }
 
 /// The encoding that [`settle`] has set in a request.
 pub(crate) fn of_answer(metadata: &MetadataMap) -> Option<CompressionEncoding> {
-    AsRef::<HeaderMap>::as_ref(metadata).contains_key(ACCEPTED).then_some(CompressionEncoding::Gzip)
+    AsRef::<HeaderMap>::as_ref(metadata)
+        .contains_key(ACCEPTED)
+        .then_some(CompressionEncoding::Gzip)
 }

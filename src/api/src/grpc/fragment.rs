@@ -1,4 +1,5 @@
-//! Splits a watch response that is too large for one message between events, if the watcher has requested it.
+//! Splits a watch response that is too large for one message between events, if the watcher has
+//! requested it.
 
 use std::collections::VecDeque;
 
@@ -9,8 +10,8 @@ use proto::etcdserverpb::WatchResponse;
 const EVENT_TAG_BYTES: usize = 1;
 const FLAG_BYTES: usize = 2;
 
-/// Splits the response into fragments of less than `bytes_max` bytes. Each has at least one event, and all but the last
-/// are marked. A smaller response remains whole.
+/// Splits the response into fragments of less than `bytes_max` bytes. Each has at least one event,
+/// and all but the last are marked. A smaller response remains whole.
 pub(crate) fn cut(mut response: WatchResponse, bytes_max: usize) -> VecDeque<WatchResponse> {
     let whole = response.encoded_len();
     if whole < bytes_max || response.events.len() < 2 {
@@ -44,13 +45,30 @@ mod tests {
     use super::*;
 
     fn event(value_bytes: usize) -> Event {
-        let kv = KeyValue { key: "k".into(), value: vec![b'v'; value_bytes].into(), ..Default::default() };
-        Event { kv: Some(kv), ..Default::default() }
+        let kv = KeyValue {
+            key: "k".into(),
+            value: vec![b'v'; value_bytes].into(),
+            ..Default::default()
+        };
+        Event {
+            kv: Some(kv),
+            ..Default::default()
+        }
     }
 
     fn response(events: Vec<Event>) -> WatchResponse {
-        let header = ResponseHeader { cluster_id: 1, member_id: 2, revision: 3, raft_term: 4 };
-        WatchResponse { header: Some(header), watch_id: 9, events, ..Default::default() }
+        let header = ResponseHeader {
+            cluster_id: 1,
+            member_id: 2,
+            revision: 3,
+            raft_term: 4,
+        };
+        WatchResponse {
+            header: Some(header),
+            watch_id: 9,
+            events,
+            ..Default::default()
+        }
     }
 
     #[test]
@@ -70,7 +88,10 @@ mod tests {
             let last = pieces.len() - 1;
             for (place, piece) in pieces.into_iter().enumerate() {
                 assert!(piece.encoded_len() < 700, "{} bytes", piece.encoded_len());
-                assert_eq!((piece.watch_id, piece.header, piece.fragment), (9, whole.header, place < last));
+                assert_eq!(
+                    (piece.watch_id, piece.header, piece.fragment),
+                    (9, whole.header, place < last)
+                );
                 joined.events.extend(piece.events);
             }
             assert_eq!(joined, whole);

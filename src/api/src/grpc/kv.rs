@@ -1,4 +1,5 @@
-//! The KV service: reads in one answer or as a stream, writes, deletions, transactions and compaction.
+//! The KV service: reads in one answer or as a stream, writes, deletions, transactions and
+//! compaction.
 
 use model::Revision;
 use proto::etcdserverpb as pb;
@@ -22,16 +23,30 @@ impl Kv {
         Self { context }
     }
 
-    async fn answer_range(&self, request: Request<pb::RangeRequest>) -> Result<pb::RangeResponse, Status> {
+    async fn answer_range(
+        &self,
+        request: Request<pb::RangeRequest>,
+    ) -> Result<pb::RangeResponse, Status> {
         if request.get_ref().serializable {
             self.context.admit_also_learner(request.metadata())?;
         } else {
             self.context.admit(request.metadata())?;
         }
-        let caller = self.context.caller(Method::Range, request.metadata(), request.extensions()).await?;
+        let caller = self
+            .context
+            .caller(Method::Range, request.metadata(), request.extensions())
+            .await?;
         let range = convert::range(request.into_inner()).map_err(status)?;
-        let response = self.context.handle().range(&caller, range).await.map_err(status)?;
-        Ok(convert::range_response(self.context.header(response.revision), response))
+        let response = self
+            .context
+            .handle()
+            .range(&caller, range)
+            .await
+            .map_err(status)?;
+        Ok(convert::range_response(
+            self.context.header(response.revision),
+            response,
+        ))
     }
 }
 
@@ -44,47 +59,106 @@ impl pb::kv_server::Kv for Kv {
 
     type RangeStreamStream = BoxStream<pb::RangeStreamResponse>;
 
-    async fn range_stream(&self, request: Request<pb::RangeRequest>) -> Answer<Self::RangeStreamStream> {
-        let begun = self.context.stream(Method::RangeStream, request, async |caller, request, end| {
-            let (range, handle) = (streamable(request)?, self.context.handle());
-            let stream = handle.range_stream(caller, range, handle.config().request_bytes_max).await.map_err(status)?;
-            Ok(RangeResponses { context: self.context.clone(), stream, end })
-        });
+    async fn range_stream(
+        &self,
+        request: Request<pb::RangeRequest>,
+    ) -> Answer<Self::RangeStreamStream> {
+        let begun = self.context.stream(
+            Method::RangeStream,
+            request,
+            async |caller, request, end| {
+                let range = streamable(request)?;
+                let handle = self.context.handle();
+                let stream = handle
+                    .range_stream(caller, range, handle.config().request_bytes_max)
+                    .await
+                    .map_err(status)?;
+                Ok(RangeResponses {
+                    context: self.context.clone(),
+                    stream,
+                    end,
+                })
+            },
+        );
         begun.await
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Answer<pb::PutResponse> {
-        let answered = self.context.answer(Method::Put, request, async |caller, request| {
-            let response = self.context.handle().put(caller, convert::put(request)).await.map_err(status)?;
-            Ok(convert::put_response(self.context.header(response.revision), response))
-        });
+        let answered = self
+            .context
+            .answer(Method::Put, request, async |caller, request| {
+                let response = self
+                    .context
+                    .handle()
+                    .put(caller, convert::put(request))
+                    .await
+                    .map_err(status)?;
+                Ok(convert::put_response(
+                    self.context.header(response.revision),
+                    response,
+                ))
+            });
         answered.await
     }
 
-    async fn delete_range(&self, request: Request<pb::DeleteRangeRequest>) -> Answer<pb::DeleteRangeResponse> {
-        let answered = self.context.answer(Method::DeleteRange, request, async |caller, request| {
-            let response = self.context.handle().delete(caller, convert::delete(request)).await.map_err(status)?;
-            Ok(convert::delete_response(self.context.header(response.revision), response))
-        });
+    async fn delete_range(
+        &self,
+        request: Request<pb::DeleteRangeRequest>,
+    ) -> Answer<pb::DeleteRangeResponse> {
+        let answered =
+            self.context
+                .answer(Method::DeleteRange, request, async |caller, request| {
+                    let response = self
+                        .context
+                        .handle()
+                        .delete(caller, convert::delete(request))
+                        .await
+                        .map_err(status)?;
+                    Ok(convert::delete_response(
+                        self.context.header(response.revision),
+                        response,
+                    ))
+                });
         answered.await
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Answer<pb::TxnResponse> {
-        let answered = self.context.answer(Method::Txn, request, async |caller, request| {
-            let txn = convert::txn(request, self.context.handle().limits()).map_err(status)?;
-            let response = self.context.handle().txn(caller, txn).await.map_err(status)?;
-            Ok(convert::txn_response(self.context.header(response.revision), response))
-        });
+        let answered = self
+            .context
+            .answer(Method::Txn, request, async |caller, request| {
+                let txn = convert::txn(request, self.context.handle().limits()).map_err(status)?;
+                let response = self
+                    .context
+                    .handle()
+                    .txn(caller, txn)
+                    .await
+                    .map_err(status)?;
+                Ok(convert::txn_response(
+                    self.context.header(response.revision),
+                    response,
+                ))
+            });
         answered.await
     }
 
-    async fn compact(&self, request: Request<pb::CompactionRequest>) -> Answer<pb::CompactionResponse> {
-        let answered = self.context.answer(Method::Compact, request, async |caller, request| {
-            let pb::CompactionRequest { revision, physical } = request;
-            let compacted =
-                self.context.handle().maintenance().compact(caller, Revision::new(revision), physical).await;
-            Ok(pb::CompactionResponse { header: Some(self.context.header(compacted.map_err(status)?)) })
-        });
+    async fn compact(
+        &self,
+        request: Request<pb::CompactionRequest>,
+    ) -> Answer<pb::CompactionResponse> {
+        let answered = self
+            .context
+            .answer(Method::Compact, request, async |caller, request| {
+                let pb::CompactionRequest { revision, physical } = request;
+                let compacted = self
+                    .context
+                    .handle()
+                    .maintenance()
+                    .compact(caller, Revision::new(revision), physical)
+                    .await;
+                Ok(pb::CompactionResponse {
+                    header: Some(self.context.header(compacted.map_err(status)?)),
+                })
+            });
         answered.await
     }
 }

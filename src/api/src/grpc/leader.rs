@@ -1,15 +1,17 @@
-//! Streams that end without a leader: a client that sent `hasleader` prefers another member to one that is cut off.
+//! Streams that end without a leader: a client that sent `hasleader` prefers another member to one
+//! that is cut off.
 //!
-//! A new stream waits for a leader. etcd refuses it at once, but a starting member of etcd serves no client before it
-//! has a leader. Go's client ends a refused watch, so a restart of all members would end all watches.
+//! A new stream waits for a leader. etcd refuses it at once, but a starting member of etcd serves
+//! no client before it has a leader. Go's client ends a refused watch, so a restart of all members
+//! would end all watches.
 
 use node::{Handle, Unavailable};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 
 use crate::draining::Draining;
 
-/// Number of election timeouts without a leader before a stream ends, as in etcd. With fewer, every election would end
-/// streams.
+/// Number of election timeouts without a leader before a stream ends, as in etcd. With fewer, every
+/// election would end streams.
 const TIMEOUTS_WITHOUT_LEADER: u32 = 3;
 
 /// The reasons for which a member ends a stream.
@@ -56,10 +58,17 @@ impl RequiredLeader {
     /// [`Unavailable::NoLeader`] if there is none by then; [`Unavailable::Stopped`].
     pub(crate) async fn awaited(handle: Handle) -> Result<Self, Unavailable> {
         let timeout = handle.config().election_timeout;
-        handle.cluster().wait_for_leader(Instant::now() + TIMEOUTS_WITHOUT_LEADER * timeout).await?;
+        handle
+            .cluster()
+            .wait_for_leader(Instant::now() + TIMEOUTS_WITHOUT_LEADER * timeout)
+            .await?;
         let mut looks = interval(timeout);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Ok(Self::Required { handle, looks, missing: 0 })
+        Ok(Self::Required {
+            handle,
+            looks,
+            missing: 0,
+        })
     }
 
     /// Returns when the leader has been missing for too long. Never returns if none is required.
@@ -70,9 +79,17 @@ impl RequiredLeader {
     async fn lost(&mut self) {
         match self {
             Self::NotRequired => std::future::pending().await,
-            Self::Required { handle, looks, missing } => loop {
+            Self::Required {
+                handle,
+                looks,
+                missing,
+            } => loop {
                 looks.tick().await;
-                *missing = if handle.status().leader.is_some() { 0 } else { *missing + 1 };
+                *missing = if handle.status().leader.is_some() {
+                    0
+                } else {
+                    *missing + 1
+                };
                 if *missing > TIMEOUTS_WITHOUT_LEADER {
                     return;
                 }

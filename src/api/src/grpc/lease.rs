@@ -38,14 +38,25 @@ struct KeepAlives {
 }
 
 impl KeepAlives {
-    /// Whether the caller owns a refused lease, and still has rights for other leases. Another client can cause such a refusal, by attaching a
-    /// key. An error would end the stream, and so stop the keepalives of all the caller's leases.
+    /// Whether the caller owns a refused lease, and still has rights for other leases. Another
+    /// client can cause such a refusal, by attaching a key. An error would end the stream, and so
+    /// stop the keepalives of all the caller's leases.
     fn may_have_other_leases(&self, caller: &Identity, refused: LeaseId) -> bool {
         let handle = self.context.handle();
-        let may_write =
-            |rights: &Rights| [Right::Write, Right::TakePart].into_iter().any(|right| rights.has_granted(right));
-        handle.leases().info(refused).is_some_and(|lease| caller.owns(&lease.owner))
-            && handle.auth().current().present_rights(caller).is_ok_and(may_write)
+        let may_write = |rights: &Rights| {
+            [Right::Write, Right::TakePart]
+                .into_iter()
+                .any(|right| rights.has_granted(right))
+        };
+        handle
+            .leases()
+            .info(refused)
+            .is_some_and(|lease| caller.owns(&lease.owner))
+            && handle
+                .auth()
+                .current()
+                .present_rights(caller)
+                .is_ok_and(may_write)
     }
 }
 
@@ -57,47 +68,96 @@ impl Conversation for KeepAlives {
         false
     }
 
-    async fn next(&mut self, call: &StreamCall) -> Result<Option<pb::LeaseKeepAliveResponse>, Status> {
+    async fn next(
+        &mut self,
+        call: &StreamCall,
+    ) -> Result<Option<pb::LeaseKeepAliveResponse>, Status> {
         let request = tokio::select! {
             biased;
             end = self.end.reached() => return Err(status(end)),
             request = self.requests.message() => request?,
         };
-        let Some(pb::LeaseKeepAliveRequest { id }) = request else { return Ok(None) };
+        let Some(pb::LeaseKeepAliveRequest { id }) = request else {
+            return Ok(None);
+        };
         call.received();
-        // As in etcd, the revision is from before the renewal. The lease lasts at least as long as the answer states.
+        // As in etcd, the revision is from before the renewal. The lease lasts at least as long as
+        // the answer states.
         let header = Some(self.context.header_now());
         let lease = LeaseId::new(id);
         // A stream can outlive tokens and permissions, so they are checked for each renewal.
-        let caller = self.context.caller(Method::LeaseKeepAlive, &self.metadata, &self.extensions).await?;
-        let ttl = match self.context.handle().leases().keep_alive_for(&caller, lease).await {
-            Err(node::Error::Rejected(Rejection::PermissionDenied)) if self.may_have_other_leases(&caller, lease) => {
+        let caller = self
+            .context
+            .caller(Method::LeaseKeepAlive, &self.metadata, &self.extensions)
+            .await?;
+        let ttl = match self
+            .context
+            .handle()
+            .leases()
+            .keep_alive_for(&caller, lease)
+            .await
+        {
+            Err(node::Error::Rejected(Rejection::PermissionDenied))
+                if self.may_have_other_leases(&caller, lease) =>
+            {
                 None
             }
             renewed => renewed.map_err(status)?,
         };
-        Ok(Some(pb::LeaseKeepAliveResponse { header, id, ttl: ttl.unwrap_or(0) }))
+        Ok(Some(pb::LeaseKeepAliveResponse {
+            header,
+            id,
+            ttl: ttl.unwrap_or(0),
+        }))
     }
 }
 
 #[tonic::async_trait]
 impl pb::lease_server::Lease for Lease {
-    async fn lease_grant(&self, request: Request<pb::LeaseGrantRequest>) -> Answer<pb::LeaseGrantResponse> {
-        let answered = self.context.answer(Method::LeaseGrant, request, async |caller, request| {
-            let granted = self.context.handle().leases().grant(caller, LeaseId::new(request.id), request.ttl).await;
-            let (revision, id, ttl) = granted.map_err(status)?;
-            let header = Some(self.context.header(revision));
-            Ok(pb::LeaseGrantResponse { header, id: id.get(), ttl, error: String::new() })
-        });
+    async fn lease_grant(
+        &self,
+        request: Request<pb::LeaseGrantRequest>,
+    ) -> Answer<pb::LeaseGrantResponse> {
+        let answered = self
+            .context
+            .answer(Method::LeaseGrant, request, async |caller, request| {
+                let granted = self
+                    .context
+                    .handle()
+                    .leases()
+                    .grant(caller, LeaseId::new(request.id), request.ttl)
+                    .await;
+                let (revision, id, ttl) = granted.map_err(status)?;
+                let header = Some(self.context.header(revision));
+                Ok(pb::LeaseGrantResponse {
+                    header,
+                    id: id.get(),
+                    ttl,
+                    error: String::new(),
+                })
+            });
         answered.await
     }
 
-    async fn lease_revoke(&self, request: Request<pb::LeaseRevokeRequest>) -> Answer<pb::LeaseRevokeResponse> {
-        let answered = self.context.answer(Method::LeaseRevoke, request, async |caller, request| {
-            let id = LeaseId::new(request.id);
-            let revision = self.context.handle().leases().revoke(caller, id).await.map_err(status)?;
-            Ok(pb::LeaseRevokeResponse { header: Some(self.context.header(revision)) })
-        });
+    async fn lease_revoke(
+        &self,
+        request: Request<pb::LeaseRevokeRequest>,
+    ) -> Answer<pb::LeaseRevokeResponse> {
+        let answered =
+            self.context
+                .answer(Method::LeaseRevoke, request, async |caller, request| {
+                    let id = LeaseId::new(request.id);
+                    let revision = self
+                        .context
+                        .handle()
+                        .leases()
+                        .revoke(caller, id)
+                        .await
+                        .map_err(status)?;
+                    Ok(pb::LeaseRevokeResponse {
+                        header: Some(self.context.header(revision)),
+                    })
+                });
         answered.await
     }
 
@@ -107,11 +167,22 @@ impl pb::lease_server::Lease for Lease {
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Answer<Self::LeaseKeepAliveStream> {
-        let (call, end) = self.context.begin_stream(Method::LeaseKeepAlive, request.metadata()).await?;
+        let (call, end) = self
+            .context
+            .begin_stream(Method::LeaseKeepAlive, request.metadata())
+            .await?;
         let large = self.context.large_messages(&request);
         let (metadata, extensions, requests) = request.into_parts();
-        self.context.recognize(&Credentials::of_call(&metadata, &extensions)).await;
-        let keep_alives = KeepAlives { context: self.context.clone(), metadata, extensions, requests, end };
+        self.context
+            .recognize(&Credentials::of_call(&metadata, &extensions))
+            .await;
+        let keep_alives = KeepAlives {
+            context: self.context.clone(),
+            metadata,
+            extensions,
+            requests,
+            end,
+        };
         Ok(answers(keep_alives, call, large))
     }
 
@@ -119,28 +190,56 @@ impl pb::lease_server::Lease for Lease {
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Answer<pb::LeaseTimeToLiveResponse> {
-        let answered = self.context.answer(Method::LeaseTimeToLive, request, async |caller, request| {
-            let pb::LeaseTimeToLiveRequest { id, keys } = request;
-            let lease =
-                self.context.handle().leases().time_to_live(&caller, LeaseId::new(id), keys).await.map_err(status)?;
-            let header = Some(self.context.header_now());
-            Ok(match lease {
-                Some((life, keys)) => {
-                    pb::LeaseTimeToLiveResponse { header, id, ttl: life.remaining, granted_ttl: life.granted_ttl, keys }
-                }
-                None => pb::LeaseTimeToLiveResponse { header, id, ttl: TTL_OF_NO_LEASE, ..Default::default() },
-            })
-        });
+        let answered =
+            self.context
+                .answer(Method::LeaseTimeToLive, request, async |caller, request| {
+                    let pb::LeaseTimeToLiveRequest { id, keys } = request;
+                    let lease = self
+                        .context
+                        .handle()
+                        .leases()
+                        .time_to_live(&caller, LeaseId::new(id), keys)
+                        .await
+                        .map_err(status)?;
+                    let header = Some(self.context.header_now());
+                    Ok(match lease {
+                        Some((life, keys)) => pb::LeaseTimeToLiveResponse {
+                            header,
+                            id,
+                            ttl: life.remaining,
+                            granted_ttl: life.granted_ttl,
+                            keys,
+                        },
+                        None => pb::LeaseTimeToLiveResponse {
+                            header,
+                            id,
+                            ttl: TTL_OF_NO_LEASE,
+                            ..Default::default()
+                        },
+                    })
+                });
         answered.await
     }
 
-    async fn lease_leases(&self, request: Request<pb::LeaseLeasesRequest>) -> Answer<pb::LeaseLeasesResponse> {
-        let answered = self.context.answer(Method::LeaseLeases, request, async |caller, _| {
-            let auth = self.context.handle().auth();
-            let leases = auth.with_catch_up(&caller, || auth.leases_for(&caller)).await.map_err(status)?.into_iter();
-            let leases = leases.map(|id| pb::LeaseStatus { id: id.get() }).collect();
-            Ok(pb::LeaseLeasesResponse { header: Some(self.context.header_now()), leases })
-        });
+    async fn lease_leases(
+        &self,
+        request: Request<pb::LeaseLeasesRequest>,
+    ) -> Answer<pb::LeaseLeasesResponse> {
+        let answered = self
+            .context
+            .answer(Method::LeaseLeases, request, async |caller, _| {
+                let auth = self.context.handle().auth();
+                let leases = auth
+                    .with_catch_up(&caller, || auth.leases_for(&caller))
+                    .await
+                    .map_err(status)?
+                    .into_iter();
+                let leases = leases.map(|id| pb::LeaseStatus { id: id.get() }).collect();
+                Ok(pb::LeaseLeasesResponse {
+                    header: Some(self.context.header_now()),
+                    leases,
+                })
+            });
         answered.await
     }
 }

@@ -1,16 +1,20 @@
-//! The v3lock service. It uses the same claims as the REST API, so that all clients wait in the same queue.
+//! The v3lock service. It uses the same claims as the REST API, so that all clients wait in the
+//! same queue.
 //!
-//! - A lock is only granted while the caller's own key exists. If its session ends while it waits, the caller learns
-//!   that at once.
+//! - A lock is only granted while the caller's own key exists. If its session ends while it waits,
+//!   the caller learns that at once.
 //! - A call that is cancelled while it waits releases its place.
-//! - Unlocking deletes only the key of a claim. A key that is not named after its lease is not a claim.
-//! - Refusals have etcd's texts and the code Unknown, as etcd's service sends them: it passes on the errors of its own
-//!   client.
+//! - Unlocking deletes only the key of a claim. A key that is not named after its lease is not a
+//!   claim.
+//! - Refusals have etcd's texts and the code Unknown, as etcd's service sends them: it passes on
+//!   the errors of its own client.
 
 use std::pin::pin;
 
 use bytes::Bytes;
-use model::{Compare, CompareResult, DeleteRequest, KeyRange, LeaseId, Op, Operand, Rejection, TxnRequest};
+use model::{
+    Compare, CompareResult, DeleteRequest, KeyRange, LeaseId, Op, Operand, Rejection, TxnRequest,
+};
 use node::{ClaimOutcome, ClaimRequest, SessionRequest};
 use proto::v3lockpb as pb;
 use recipes::Release;
@@ -37,12 +41,20 @@ impl Lock {
         Self { context }
     }
 
-    async fn answer_lock(&self, request: Request<pb::LockRequest>) -> Result<pb::LockResponse, Status> {
-        let (caller, pb::LockRequest { name, lease }) = self.context.accept(Method::Lock, request).await?;
+    async fn answer_lock(
+        &self,
+        request: Request<pb::LockRequest>,
+    ) -> Result<pb::LockResponse, Status> {
+        let (caller, pb::LockRequest { name, lease }) =
+            self.context.accept(Method::Lock, request).await?;
         let prefix = prefix_of(&name);
         // The name keeps the whole message in memory, with its unknown fields.
         drop(name);
-        self.context.handle().locks().check_line(&caller, &prefix).map_err(status)?;
+        self.context
+            .handle()
+            .locks()
+            .check_line(&caller, &prefix)
+            .map_err(status)?;
         let session = claimant(&self.context, caller.clone(), lease).await?;
         let request = ClaimRequest {
             wait: AS_LONG_AS_IT_TAKES,
@@ -51,13 +63,20 @@ impl Lock {
         };
         let tenant = caller.tenant().to_owned();
         let claim = pin!(self.context.handle().locks().claim(caller, request));
-        match self.context.paces().run_waiting(&tenant, claim).await.map_err(status)? {
-            ClaimOutcome::Held { claim, .. } => {
-                Ok(pb::LockResponse { header: Some(self.context.header(claim.revision)), key: claim.key })
-            }
+        match self
+            .context
+            .paces()
+            .run_waiting(&tenant, claim)
+            .await
+            .map_err(status)?
+        {
+            ClaimOutcome::Held { claim, .. } => Ok(pb::LockResponse {
+                header: Some(self.context.header(claim.revision)),
+                key: claim.key,
+            }),
             ClaimOutcome::SessionNotFound => Err(status(Rejection::LeaseNotFound)),
-            // The queue and the wait have no limits here, so an earlier session with the same id must still hold the
-            // lock.
+            // The queue and the wait have no limits here, so an earlier session with the same id
+            // must still hold the lock.
             ClaimOutcome::Lost | ClaimOutcome::Busy { .. } => Err(Status::unknown(SESSION_EXPIRED)),
             // Over REST, a session can hold a lock under several names.
             ClaimOutcome::TooManyHolds => Err(Status::failed_precondition(TOO_MANY_HOLDS)),
@@ -77,38 +96,69 @@ impl Lock {
 fn lease_in(key: &[u8]) -> Option<LeaseId> {
     let slash = key.iter().rposition(|byte| *byte == b'/')?;
     let name = std::str::from_utf8(&key[slash + 1..]).ok()?;
-    let lease = i64::from_str_radix(name, 16).ok().filter(|lease| *lease > 0)?;
+    let lease = i64::from_str_radix(name, 16)
+        .ok()
+        .filter(|lease| *lease > 0)?;
     (format!("{lease:x}") == name).then_some(LeaseId::new(lease))
 }
 
 /// Deletes a key if it is attached to the lease in its name.
 fn delete_of(key: Bytes, lease: LeaseId) -> TxnRequest {
     let range = KeyRange::Single(key);
-    let is_claim = Compare { range: range.clone(), result: CompareResult::Equal, operand: Operand::Lease(lease.get()) };
-    let delete = Op::Delete(DeleteRequest { range, prev_kv: false });
-    TxnRequest { compares: vec![is_claim], success: vec![delete], failure: vec![] }
+    let is_claim = Compare {
+        range: range.clone(),
+        result: CompareResult::Equal,
+        operand: Operand::Lease(lease.get()),
+    };
+    let delete = Op::Delete(DeleteRequest {
+        range,
+        prev_kv: false,
+    });
+    TxnRequest {
+        compares: vec![is_claim],
+        success: vec![delete],
+        failure: vec![],
+    }
 }
 
 #[tonic::async_trait]
 impl pb::lock_server::Lock for Lock {
     async fn lock(&self, request: Request<pb::LockRequest>) -> Answer<pb::LockResponse> {
         let call = self.context.unary(Method::Lock, &request);
-        call.answer(self.context.unless_stopping(self.answer_lock(request)).await)
+        call.answer(
+            self.context
+                .unless_stopping(self.answer_lock(request))
+                .await,
+        )
     }
 
     async fn unlock(&self, request: Request<pb::UnlockRequest>) -> Answer<pb::UnlockResponse> {
-        let answered = self.context.answer(Method::Unlock, request, async |caller, request| {
-            let Some(lease) = lease_in(&request.key) else {
-                return Ok(pb::UnlockResponse { header: Some(self.context.header_now()) });
-            };
-            let (handle, key) = (self.context.handle(), request.key);
-            let revision = if needs_recipe(&caller, &key) {
-                Box::pin(handle.run(caller, Release { key, token: None })).await.map_err(status)?.0
-            } else {
-                handle.txn(caller, delete_of(key, lease)).await.map_err(status)?.revision
-            };
-            Ok(pb::UnlockResponse { header: Some(self.context.header(revision)) })
-        });
+        let answered = self
+            .context
+            .answer(Method::Unlock, request, async |caller, request| {
+                let Some(lease) = lease_in(&request.key) else {
+                    return Ok(pb::UnlockResponse {
+                        header: Some(self.context.header_now()),
+                    });
+                };
+                let handle = self.context.handle();
+                let key = request.key;
+                let revision = if needs_recipe(&caller, &key) {
+                    Box::pin(handle.run(caller, Release { key, token: None }))
+                        .await
+                        .map_err(status)?
+                        .0
+                } else {
+                    handle
+                        .txn(caller, delete_of(key, lease))
+                        .await
+                        .map_err(status)?
+                        .revision
+                };
+                Ok(pb::UnlockResponse {
+                    header: Some(self.context.header(revision)),
+                })
+            });
         answered.await
     }
 }
@@ -119,9 +169,23 @@ mod tests {
 
     #[test]
     fn the_key_of_a_claim_ends_in_its_lease() {
-        assert_eq!(lease_in(b"lk/694da2079b008040"), Some(LeaseId::new(0x694d_a207_9b00_8040)));
+        assert_eq!(
+            lease_in(b"lk/694da2079b008040"),
+            Some(LeaseId::new(0x694d_a207_9b00_8040))
+        );
         assert_eq!(lease_in(b"a/b/7"), Some(LeaseId::new(7)));
-        for key in [&b""[..], b"7", b"lk/", b"lk/0", b"lk/07", b"lk/F", b"lk/-1", b"lk/+1", b"lk/x", b"lk/\xff"] {
+        for key in [
+            &b""[..],
+            b"7",
+            b"lk/",
+            b"lk/0",
+            b"lk/07",
+            b"lk/F",
+            b"lk/-1",
+            b"lk/+1",
+            b"lk/x",
+            b"lk/\xff",
+        ] {
             assert_eq!(lease_in(key), None, "{key:?}");
         }
     }

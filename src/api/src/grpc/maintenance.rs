@@ -1,5 +1,5 @@
-//! The Maintenance service: status, alarms, checksums and backups. Starts a defragmentation without waiting for its
-//! end.
+//! The Maintenance service: status, alarms, checksums and backups. Starts a defragmentation without
+//! waiting for its end.
 
 use model::{Alarm, AlarmCause, AlarmChange, AlarmKind, Identity, MemberId, Revision};
 use node::Unavailable;
@@ -32,13 +32,29 @@ impl Maintenance {
         Self { context }
     }
 
-    async fn answer_status(&self, request: Request<pb::StatusRequest>) -> Result<pb::StatusResponse, Status> {
+    async fn answer_status(
+        &self,
+        request: Request<pb::StatusRequest>,
+    ) -> Result<pb::StatusResponse, Status> {
         self.context.admit_also_learner(request.metadata())?;
-        self.context.caller(Method::Status, request.metadata(), request.extensions()).await?;
+        self.context
+            .caller(Method::Status, request.metadata(), request.extensions())
+            .await?;
         let member = self.context.handle().status();
-        let no_leader = member.leader.is_none().then(|| Unavailable::NoLeader.to_string());
-        let alarms = self.context.handle().maintenance().alarms().map_err(status)?;
-        let errors = no_leader.into_iter().chain(alarms.iter().map(Alarm::to_string)).collect();
+        let no_leader = member
+            .leader
+            .is_none()
+            .then(|| Unavailable::NoLeader.to_string());
+        let alarms = self
+            .context
+            .handle()
+            .maintenance()
+            .alarms()
+            .map_err(status)?;
+        let errors = no_leader
+            .into_iter()
+            .chain(alarms.iter().map(Alarm::to_string))
+            .collect();
         let quota = self.context.handle().config().upkeep.quota_bytes;
         Ok(pb::StatusResponse {
             header: Some(self.context.header_now()),
@@ -58,8 +74,17 @@ impl Maintenance {
         })
     }
 
-    async fn change_alarm(&self, caller: Identity, change: AlarmChange) -> Result<(Revision, Vec<Alarm>), Status> {
-        let changed = self.context.handle().maintenance().change_alarm(caller, change).await;
+    async fn change_alarm(
+        &self,
+        caller: Identity,
+        change: AlarmChange,
+    ) -> Result<(Revision, Vec<Alarm>), Status> {
+        let changed = self
+            .context
+            .handle()
+            .maintenance()
+            .change_alarm(caller, change)
+            .await;
         let (revision, alarm) = changed.map_err(status)?;
         Ok((revision, alarm.into_iter().collect()))
     }
@@ -70,8 +95,12 @@ fn kind_of_alarm(number: i32) -> Result<Option<AlarmKind>, Status> {
     if number == pb::AlarmType::None as i32 {
         return Ok(None);
     }
-    let kind = u8::try_from(number).ok().and_then(AlarmKind::of_number).filter(|kind| kind.is_refusal());
-    kind.map(Some).ok_or_else(|| Status::invalid_argument("unknown type of alarm"))
+    let kind = u8::try_from(number)
+        .ok()
+        .and_then(AlarmKind::of_number)
+        .filter(|kind| kind.is_refusal());
+    kind.map(Some)
+        .ok_or_else(|| Status::invalid_argument("unknown type of alarm"))
 }
 
 fn signed(bytes: u64) -> i64 {
@@ -81,34 +110,67 @@ fn signed(bytes: u64) -> i64 {
 #[tonic::async_trait]
 impl pb::maintenance_server::Maintenance for Maintenance {
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Answer<pb::AlarmResponse> {
-        let answered = self.context.answer(Method::Alarm, request, async |caller, request| {
-            let pb::AlarmRequest { action, member_id, alarm } = request;
-            let kind = kind_of_alarm(alarm)?;
-            let action = AlarmAction::try_from(action).map_err(|_| Status::invalid_argument("unknown action"))?;
-            let (revision, alarms) = match (action, kind) {
-                (AlarmAction::Get, kind) => {
-                    self.context.handle().confirm_reads().await.map_err(status)?;
-                    let mut alarms = self.context.handle().maintenance().alarms().map_err(status)?;
-                    alarms.retain(|alarm| alarm.kind.is_refusal() && kind.is_none_or(|kind| kind == alarm.kind));
-                    (self.context.handle().revision(), alarms)
-                }
-                // An alarm without a kind cannot be raised or ended.
-                (AlarmAction::Activate | AlarmAction::Deactivate, None) => {
-                    (self.context.handle().revision(), Vec::new())
-                }
-                (AlarmAction::Activate, Some(kind)) => {
-                    let alarm = Alarm { kind, member: MemberId::new(member_id), cause: AlarmCause::Request };
-                    self.change_alarm(caller, AlarmChange::Raise(alarm)).await?
-                }
-                (AlarmAction::Deactivate, Some(kind)) => {
-                    self.change_alarm(caller, AlarmChange::End { kind, member: MemberId::new(member_id) }).await?
-                }
-            };
-            let alarms = alarms
-                .into_iter()
-                .map(|alarm| pb::AlarmMember { member_id: alarm.member.get(), alarm: i32::from(alarm.kind.number()) });
-            Ok(pb::AlarmResponse { header: Some(self.context.header(revision)), alarms: alarms.collect() })
-        });
+        let answered = self
+            .context
+            .answer(Method::Alarm, request, async |caller, request| {
+                let pb::AlarmRequest {
+                    action,
+                    member_id,
+                    alarm,
+                } = request;
+                let kind = kind_of_alarm(alarm)?;
+                let action = AlarmAction::try_from(action)
+                    .map_err(|_| Status::invalid_argument("unknown action"))?;
+                let (revision, alarms) = match (action, kind) {
+                    (AlarmAction::Get, kind) => {
+                        self.context
+                            .handle()
+                            .confirm_reads()
+                            .await
+                            .map_err(status)?;
+                        let mut alarms = self
+                            .context
+                            .handle()
+                            .maintenance()
+                            .alarms()
+                            .map_err(status)?;
+                        alarms.retain(|alarm| {
+                            alarm.kind.is_refusal() && kind.is_none_or(|kind| kind == alarm.kind)
+                        });
+                        (self.context.handle().revision(), alarms)
+                    }
+                    // An alarm without a kind cannot be raised or ended.
+                    (AlarmAction::Activate | AlarmAction::Deactivate, None) => {
+                        (self.context.handle().revision(), Vec::new())
+                    }
+                    (AlarmAction::Activate, Some(kind)) => {
+                        let alarm = Alarm {
+                            kind,
+                            member: MemberId::new(member_id),
+                            cause: AlarmCause::Request,
+                        };
+                        self.change_alarm(caller, AlarmChange::Raise(alarm)).await?
+                    }
+                    (AlarmAction::Deactivate, Some(kind)) => {
+                        self.change_alarm(
+                            caller,
+                            AlarmChange::End {
+                                kind,
+                                member: MemberId::new(member_id),
+                            },
+                        )
+                        .await?
+                    }
+                };
+                let alarms = alarms.into_iter().map(|alarm| pb::AlarmMember {
+                    member_id: alarm.member.get(),
+                    alarm: i32::from(alarm.kind.number()),
+                });
+                Ok(pb::AlarmResponse {
+                    header: Some(self.context.header(revision)),
+                    alarms: alarms.collect(),
+                })
+            });
         answered.await
     }
 
@@ -117,61 +179,116 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         call.answer(self.answer_status(request).await)
     }
 
-    async fn defragment(&self, request: Request<pb::DefragmentRequest>) -> Answer<pb::DefragmentResponse> {
-        let answered = self.context.answer(Method::Defragment, request, async |_, _| {
-            self.context.handle().maintenance().defragment();
-            Ok(pb::DefragmentResponse { header: None })
-        });
+    async fn defragment(
+        &self,
+        request: Request<pb::DefragmentRequest>,
+    ) -> Answer<pb::DefragmentResponse> {
+        let answered = self
+            .context
+            .answer(Method::Defragment, request, async |_, _| {
+                self.context.handle().maintenance().defragment();
+                Ok(pb::DefragmentResponse { header: None })
+            });
         answered.await
     }
 
     async fn hash(&self, request: Request<pb::HashRequest>) -> Answer<pb::HashResponse> {
         let answered = self.context.answer(Method::Hash, request, async |_, _| {
-            let hash = self.context.handle().maintenance().hash().await.map_err(status)?;
-            Ok(pb::HashResponse { header: Some(self.context.header_now()), hash })
-        });
-        answered.await
-    }
-
-    async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Answer<pb::HashKvResponse> {
-        let answered = self.context.answer(Method::HashKV, request, async |_, request| {
-            let revision = Revision::new(request.revision);
-            let hashed = self.context.handle().maintenance().hash_kv(revision).await.map_err(status)?;
-            let compacted = Some(hashed.compact_revision.get()).filter(|revision| *revision > 0);
-            Ok(pb::HashKvResponse {
-                // The header has the revision of the hash, because tools compare members by it. Later writes may have
-                // raised the store's revision.
-                header: Some(self.context.header(hashed.revision)),
-                hash: hashed.hash,
-                compact_revision: compacted.unwrap_or(NEVER_COMPACTED),
-                hash_revision: hashed.hash_revision.get(),
+            let hash = self
+                .context
+                .handle()
+                .maintenance()
+                .hash()
+                .await
+                .map_err(status)?;
+            Ok(pb::HashResponse {
+                header: Some(self.context.header_now()),
+                hash,
             })
         });
         answered.await
     }
 
-    type SnapshotStream = BoxStream<pb::SnapshotResponse>;
-
-    async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Answer<Self::SnapshotStream> {
-        let begun = self.context.stream(Method::Snapshot, request, async |caller, _, end| {
-            let backup = self.context.handle().maintenance().backup(&caller).await.map_err(status)?;
-            Ok(BackupResponses { backup, end })
-        });
-        begun.await
-    }
-
-    async fn move_leader(&self, request: Request<pb::MoveLeaderRequest>) -> Answer<pb::MoveLeaderResponse> {
-        let answered = self.context.answer(Method::MoveLeader, request, async |caller, request| {
-            self.context.handle().auth().confirm_root(&caller).await.map_err(status)?;
-            let target = MemberId::new(request.target_id);
-            self.context.handle().cluster().move_leader(target).await.map_err(transfer_status)?;
-            Ok(pb::MoveLeaderResponse { header: None })
-        });
+    async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Answer<pb::HashKvResponse> {
+        let answered = self
+            .context
+            .answer(Method::HashKV, request, async |_, request| {
+                let revision = Revision::new(request.revision);
+                let hashed = self
+                    .context
+                    .handle()
+                    .maintenance()
+                    .hash_kv(revision)
+                    .await
+                    .map_err(status)?;
+                let compacted =
+                    Some(hashed.compact_revision.get()).filter(|revision| *revision > 0);
+                Ok(pb::HashKvResponse {
+                    // The header has the revision of the hash, because tools compare members by it.
+                    // Later writes may have raised the store's revision.
+                    header: Some(self.context.header(hashed.revision)),
+                    hash: hashed.hash,
+                    compact_revision: compacted.unwrap_or(NEVER_COMPACTED),
+                    hash_revision: hashed.hash_revision.get(),
+                })
+            });
         answered.await
     }
 
-    async fn downgrade(&self, request: Request<pb::DowngradeRequest>) -> Answer<pb::DowngradeResponse> {
-        let answer = async |caller, request| downgrade::answer(&self.context, caller, request).await;
-        self.context.answer(Method::Downgrade, request, answer).await
+    type SnapshotStream = BoxStream<pb::SnapshotResponse>;
+
+    async fn snapshot(
+        &self,
+        request: Request<pb::SnapshotRequest>,
+    ) -> Answer<Self::SnapshotStream> {
+        let begun = self
+            .context
+            .stream(Method::Snapshot, request, async |caller, _, end| {
+                let backup = self
+                    .context
+                    .handle()
+                    .maintenance()
+                    .backup(&caller)
+                    .await
+                    .map_err(status)?;
+                Ok(BackupResponses { backup, end })
+            });
+        begun.await
+    }
+
+    async fn move_leader(
+        &self,
+        request: Request<pb::MoveLeaderRequest>,
+    ) -> Answer<pb::MoveLeaderResponse> {
+        let answered = self
+            .context
+            .answer(Method::MoveLeader, request, async |caller, request| {
+                self.context
+                    .handle()
+                    .auth()
+                    .confirm_root(&caller)
+                    .await
+                    .map_err(status)?;
+                let target = MemberId::new(request.target_id);
+                self.context
+                    .handle()
+                    .cluster()
+                    .move_leader(target)
+                    .await
+                    .map_err(transfer_status)?;
+                Ok(pb::MoveLeaderResponse { header: None })
+            });
+        answered.await
+    }
+
+    async fn downgrade(
+        &self,
+        request: Request<pb::DowngradeRequest>,
+    ) -> Answer<pb::DowngradeResponse> {
+        let answer =
+            async |caller, request| downgrade::answer(&self.context, caller, request).await;
+        self.context
+            .answer(Method::Downgrade, request, answer)
+            .await
     }
 }

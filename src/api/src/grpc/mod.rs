@@ -1,8 +1,9 @@
-//! The etcd v3 services. Each method converts the request, calls the member, and converts the answer.
+//! The etcd v3 services. Each method converts the request, calls the member, and converts the
+//! answer.
 //!
-//! Services: KV (with RangeStream, which etcd has since 3.7), Watch, Lease, Cluster, Maintenance, Auth, v3lock,
-//! v3election, health and reflection. Calls to other services get Unimplemented with the text of grpc-go, which clients
-//! recognise.
+//! Services: KV (with RangeStream, which etcd has since 3.7), Watch, Lease, Cluster, Maintenance,
+//! Auth, v3lock, v3election, health and reflection. Calls to other services get Unimplemented with
+//! the text of grpc-go, which clients recognise.
 
 mod auth;
 mod cluster;

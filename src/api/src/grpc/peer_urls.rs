@@ -1,4 +1,5 @@
-//! Checks peer URLs before they reach the log, because an unreachable member costs the cluster a vote.
+//! Checks peer URLs before they reach the log, because an unreachable member costs the cluster a
+//! vote.
 
 use tonic::{Code, Status};
 
@@ -11,15 +12,21 @@ pub(crate) fn check_peer_urls(urls: &[String]) -> Result<(), Status> {
     if !urls.is_empty() && urls.iter().all(|url| is_peer_url(url)) {
         return Ok(());
     }
-    Err(Status::new(Code::InvalidArgument, "etcdserver: given member URLs are invalid"))
+    Err(Status::new(
+        Code::InvalidArgument,
+        "etcdserver: given member URLs are invalid",
+    ))
 }
 
-/// Whether a URL is `http://HOST:PORT` or `https://HOST:PORT` without a path, or names a Unix socket.
+/// Whether a URL is `http://HOST:PORT` or `https://HOST:PORT` without a path, or names a Unix
+/// socket.
 fn is_peer_url(url: &str) -> bool {
     if let Some((path, _)) = node::unix_path(url) {
         return !path.is_empty();
     }
-    let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
+    let rest = url
+        .strip_prefix("http://")
+        .or_else(|| url.strip_prefix("https://"));
     let host_and_port = rest.and_then(|rest| rest.rsplit_once(':'));
     host_and_port.is_some_and(|(host, port)| {
         let is_host = !host.is_empty() && !host.contains(['/', '?', '#', '@', ' ']);
@@ -37,7 +44,12 @@ mod tests {
 
     #[test]
     fn peer_urls_are_a_scheme_a_host_and_a_port() {
-        assert!(check(&["http://10.0.0.1:2380", "https://n1.example:2380", "http://[::1]:2380", "unix://n1:2380"]));
+        assert!(check(&[
+            "http://10.0.0.1:2380",
+            "https://n1.example:2380",
+            "http://[::1]:2380",
+            "unix://n1:2380"
+        ]));
         for wrong in [
             "",
             "10.0.0.1:2380",

@@ -1,5 +1,5 @@
-//! Streams a range in several messages. Each client occupies about the memory of one largest request, however large the
-//! range is.
+//! Streams a range in several messages. Each client occupies about the memory of one largest
+//! request, however large the range is.
 //!
 //! All messages merged are the answer of Range. The last one has the fields about the whole range.
 
@@ -24,7 +24,10 @@ pub(crate) struct RangeResponses {
 impl Conversation for RangeResponses {
     type Answer = pb::RangeStreamResponse;
 
-    async fn next(&mut self, _call: &StreamCall) -> Result<Option<pb::RangeStreamResponse>, Status> {
+    async fn next(
+        &mut self,
+        _call: &StreamCall,
+    ) -> Result<Option<pb::RangeStreamResponse>, Status> {
         let part = tokio::select! {
             biased;
             end = self.end.reached() => return Err(status(end)),
@@ -34,27 +37,39 @@ impl Conversation for RangeResponses {
             let header = end.map(|end| self.context.header(end.revision));
             let (more, count) = end.map_or((false, 0), |end| (end.more, end.count));
             let range_response = convert::range_part(header, kvs, more, count);
-            pb::RangeStreamResponse { range_response: Some(range_response) }
+            pb::RangeStreamResponse {
+                range_response: Some(range_response),
+            }
         }))
     }
 }
 
-/// The read for `wire`, if it can be streamed. Sorted and filtered reads cannot, because they need all keys first.
+/// The read for `wire`, if it can be streamed. Sorted and filtered reads cannot, because they need
+/// all keys first.
 ///
 /// # Errors
 ///
 /// Those of Range, and Unimplemented. After the latter, clients fall back to Range.
 pub(crate) fn streamable(wire: pb::RangeRequest) -> Result<RangeRequest, Status> {
-    let bounds = [wire.min_mod_revision, wire.max_mod_revision, wire.min_create_revision, wire.max_create_revision];
+    let bounds = [
+        wire.min_mod_revision,
+        wire.max_mod_revision,
+        wire.min_create_revision,
+        wire.max_create_revision,
+    ];
     let range = convert::range(wire).map_err(|rejection: Rejection| status(rejection))?;
     match (range.order, range.target) {
         (SortOrder::None, _) | (SortOrder::Ascend, SortTarget::Key) => {}
         (SortOrder::Ascend | SortOrder::Descend, _) => {
-            return Err(Status::unimplemented("RangeStream does not support custom sort orders"));
+            return Err(Status::unimplemented(
+                "RangeStream does not support custom sort orders",
+            ));
         }
     }
     if bounds != [0; 4] {
-        return Err(Status::unimplemented("RangeStream does not support revision filters"));
+        return Err(Status::unimplemented(
+            "RangeStream does not support revision filters",
+        ));
     }
     Ok(range)
 }

@@ -1,4 +1,5 @@
-//! Code that the lock and the election service share: names, leases, and errors in the form of etcd's services.
+//! Code that the lock and the election service share: names, leases, and errors in the form of
+//! etcd's services.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use tonic::{Code, Status};
 use crate::error;
 use crate::grpc::service_context::ServiceContext;
 
-/// Longest wait of a call. A call without a deadline waits as long as its client; this is only a safety limit.
+/// Longest wait of a call. A call without a deadline waits as long as its client; this is only a
+/// safety limit.
 pub(crate) const AS_LONG_AS_IT_TAKES: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// TTL in seconds of the lease that the server grants to a caller without one. No client renews it.
@@ -21,21 +23,33 @@ pub(crate) fn prefix_of(name: &[u8]) -> Bytes {
     [name, b"/"].concat().into()
 }
 
-/// Whether the caller has an access token that may take part with this key, but cannot write it. Only a recipe can change its claim then.
+/// Whether the caller has an access token that may take part with this key, but cannot write it.
+/// Only a recipe can change its claim then.
 pub(crate) fn needs_recipe(caller: &Identity, key: &[u8]) -> bool {
     let rights = caller.grant.as_deref().map(Grant::rights);
-    rights.is_some_and(|rights| rights.may_take_part(key).is_ok() && rights.may_with_key(Right::Write, key).is_err())
+    rights.is_some_and(|rights| {
+        rights.may_take_part(key).is_ok() && rights.may_with_key(Right::Write, key).is_err()
+    })
 }
 
 /// The lease of a claim: the caller's, or a new one.
 ///
 /// # Errors
 ///
-/// etcd's `requested lease not found` for a lease that cannot have claims, or the error of the grant.
-pub(crate) async fn claimant(context: &ServiceContext, caller: Identity, lease: i64) -> Result<LeaseId, Status> {
+/// etcd's `requested lease not found` for a lease that cannot have claims, or the error of the
+/// grant.
+pub(crate) async fn claimant(
+    context: &ServiceContext,
+    caller: Identity,
+    lease: i64,
+) -> Result<LeaseId, Status> {
     match lease {
         0 => {
-            let granted = context.handle().leases().grant(caller, LeaseId::NONE, ORPHANED_LEASE_TTL).await;
+            let granted = context
+                .handle()
+                .leases()
+                .grant(caller, LeaseId::NONE, ORPHANED_LEASE_TTL)
+                .await;
             granted.map(|(_, id, _)| id).map_err(status)
         }
         // Clients disagree about the name of a negative id.
@@ -44,8 +58,8 @@ pub(crate) async fn claimant(context: &ServiceContext, caller: Identity, lease: 
     }
 }
 
-/// The status for `error`. A refusal is Unknown, because etcd's services pass on the errors of their own client. An
-/// unavailable member keeps its code, so that clients try another.
+/// The status for `error`. A refusal is Unknown, because etcd's services pass on the errors of
+/// their own client. An unavailable member keeps its code, so that clients try another.
 pub(crate) fn status(error: impl Into<Error>) -> Status {
     let status = error::status(error);
     match status.code() {

@@ -1,4 +1,5 @@
-//! Context that all gRPC services share: the member, the counters, and the rules for metadata and headers.
+//! Context that all gRPC services share: the member, the counters, and the rules for metadata and
+//! headers.
 
 use std::sync::Arc;
 
@@ -30,7 +31,8 @@ use crate::options::Options;
 use crate::user_pace::Paces;
 use crate::user_rates::UserRates;
 
-/// Metadata of a client that requests an error at once if there is no leader, instead of waiting for one.
+/// Metadata of a client that requests an error at once if there is no leader, instead of waiting
+/// for one.
 const REQUIRE_LEADER: &str = "hasleader";
 
 /// Metadata with the client's version.
@@ -79,7 +81,9 @@ impl ServiceContext {
             access_tokens: options.access_tokens.clone(),
             logins: Logins::default(),
         };
-        Self { shared: Arc::new(shared) }
+        Self {
+            shared: Arc::new(shared),
+        }
     }
 
     pub(crate) fn handle(&self) -> &Handle {
@@ -94,22 +98,29 @@ impl ServiceContext {
         &self.shared.paces
     }
 
-    /// The way for the large answers of a stream. It has the pace of clients that are not identified.
+    /// The way for the large answers of a stream. It has the pace of clients that are not
+    /// identified.
     pub(crate) fn large_messages<T>(&self, request: &Request<T>) -> LargeMessages {
-        LargeMessages::new(request.extensions(), encoding::of_answer(request.metadata()), self.paces())
+        LargeMessages::new(
+            request.extensions(),
+            encoding::of_answer(request.metadata()),
+            self.paces(),
+        )
     }
 
     fn draining(&self) -> Draining {
         self.shared.draining.clone()
     }
 
-    /// Begins a login of `user`. Waits until its address has a free place. `None`: the request has no address.
+    /// Begins a login of `user`. Waits until its address has a free place. `None`: the request has
+    /// no address.
     pub(crate) async fn begin_login(&self, extensions: &Extensions, user: &str) -> Option<Login> {
         let from = extensions.get::<LoginFrom>()?;
         Some(self.shared.logins.begin(*from, user).await)
     }
 
-    /// Waits for `answer`, or until the server stops. Dropping the answer has to cancel its request.
+    /// Waits for `answer`, or until the server stops. Dropping the answer has to cancel its
+    /// request.
     ///
     /// # Errors
     ///
@@ -130,9 +141,10 @@ impl ServiceContext {
         self.shared.message_bytes_max
     }
 
-    /// Identifies the caller of `method` by its metadata and connection. The identity is empty while authentication is
-    /// off. Otherwise, refuses callers that may not use the method, if that does not depend on keys; keys are checked
-    /// at each access. Counts the call for the user's rate limit.
+    /// Identifies the caller of `method` by its metadata and connection. The identity is empty
+    /// while authentication is off. Otherwise, refuses callers that may not use the method, if that
+    /// does not depend on keys; keys are checked at each access. Counts the call for the user's
+    /// rate limit.
     ///
     /// # Errors
     ///
@@ -147,26 +159,36 @@ impl ServiceContext {
             return Ok(Identity::default());
         }
         // On the heap, because the future of each call would have to hold this large one.
-        let caller = Box::pin(self.identify(&Credentials::of_call(metadata, extensions))).await.map_err(status)?.0;
+        let caller = Box::pin(self.identify(&Credentials::of_call(metadata, extensions)))
+            .await
+            .map_err(status)?
+            .0;
         Trail::identify(extensions, &caller.user);
-        if extensions.get::<NeverRefused>().is_none() && !self.shared.user_rates.has_one_more(&caller.client()) {
+        if extensions.get::<NeverRefused>().is_none()
+            && !self.shared.user_rates.has_one_more(&caller.client())
+        {
             return Err(too_many_requests());
         }
         let auth = self.handle().auth();
         let permitted = match method.callers() {
-            Callers::Admins => auth.with_catch_up(&caller, || auth.permit_root(&caller)).await,
+            Callers::Admins => {
+                auth.with_catch_up(&caller, || auth.permit_root(&caller))
+                    .await
+            }
             Callers::Users => auth.permit_user(&caller),
             Callers::Everybody => Ok(()),
-            Callers::Readers | Callers::Participants | Callers::Writers | Callers::Publishers | Callers::Owners => {
-                auth.permit_login(&caller)
-            }
+            Callers::Readers
+            | Callers::Participants
+            | Callers::Writers
+            | Callers::Publishers
+            | Callers::Owners => auth.permit_login(&caller),
         };
         permitted.map_err(status)?;
         Ok(caller)
     }
 
-    /// Assigns the connection of a new stream to its user, so that it is not closed as anonymous before the first message. Each message checks the
-    /// credentials again, and reports a refusal.
+    /// Assigns the connection of a new stream to its user, so that it is not closed as anonymous
+    /// before the first message. Each message checks the credentials again, and reports a refusal.
     pub(crate) async fn recognize(&self, credentials: &Credentials) {
         if self.handle().auth().is_enabled() {
             let _refusal = Box::pin(self.identify(credentials)).await;
@@ -178,9 +200,17 @@ impl ServiceContext {
     /// # Errors
     ///
     /// [`Rejection::InvalidAuthToken`].
-    pub(crate) async fn identify(&self, credentials: &Credentials) -> Result<(Identity, Option<Instant>), Rejection> {
-        match credentials.token_grant(self.handle(), self.shared.access_tokens.as_ref()).await {
-            Some(Ok(token_grant)) => Ok((token_grant.identity.clone(), Some(token_grant.expires_at))),
+    pub(crate) async fn identify(
+        &self,
+        credentials: &Credentials,
+    ) -> Result<(Identity, Option<Instant>), Rejection> {
+        match credentials
+            .token_grant(self.handle(), self.shared.access_tokens.as_ref())
+            .await
+        {
+            Some(Ok(token_grant)) => {
+                Ok((token_grant.identity.clone(), Some(token_grant.expires_at)))
+            }
             Some(Err(_)) => Err(Rejection::InvalidAuthToken),
             None => Ok((credentials.identify(self.handle()).await?, None)),
         }
@@ -191,7 +221,11 @@ impl ServiceContext {
     /// # Errors
     ///
     /// Those of [`ServiceContext::admit`] and [`ServiceContext::caller`].
-    pub(crate) async fn accept<T>(&self, method: Method, request: Request<T>) -> Result<(Identity, T), Status> {
+    pub(crate) async fn accept<T>(
+        &self,
+        method: Method,
+        request: Request<T>,
+    ) -> Result<(Identity, T), Status> {
         self.admit(request.metadata())?;
         let (metadata, extensions, request) = request.into_parts();
         Ok((self.caller(method, &metadata, &extensions).await?, request))
@@ -213,7 +247,8 @@ impl ServiceContext {
         self.header(self.handle().revision())
     }
 
-    /// Refuses a call by its metadata, and all calls on a learner: clients have to find another member.
+    /// Refuses a call by its metadata, and all calls on a learner: clients have to find another
+    /// member.
     ///
     /// # Errors
     ///
@@ -225,7 +260,10 @@ impl ServiceContext {
 
     fn refuse_on_learner(&self) -> Result<(), Status> {
         if self.handle().cluster().is_learner() {
-            return Err(Status::new(Code::FailedPrecondition, "etcdserver: rpc not supported for learner"));
+            return Err(Status::new(
+                Code::FailedPrecondition,
+                "etcdserver: rpc not supported for learner",
+            ));
         }
         Ok(())
     }
@@ -244,8 +282,14 @@ impl ServiceContext {
     }
 
     /// Begins a call with one request and one answer.
-    pub(crate) fn unary<T: AuditedRequest>(&self, method: Method, request: &Request<T>) -> Unary<'_> {
-        self.shared.client_versions.unary(client_version(request.metadata()));
+    pub(crate) fn unary<T: AuditedRequest>(
+        &self,
+        method: Method,
+        request: &Request<T>,
+    ) -> Unary<'_> {
+        self.shared
+            .client_versions
+            .unary(client_version(request.metadata()));
         Unary::new(self.calls().unary(method), Self::entry(method, request))
     }
 
@@ -286,7 +330,8 @@ impl ServiceContext {
     ) -> Answer<BoxStream<C::Answer>> {
         let (call, end) = self.begin_stream(method, request.metadata()).await?;
         call.received();
-        let (entry, large) = (Self::entry(method, &request), self.large_messages(&request));
+        let entry = Self::entry(method, &request);
+        let large = self.large_messages(&request);
         let (metadata, extensions, request) = request.into_parts();
         let begun = match self.caller(method, &metadata, &extensions).await {
             Ok(caller) => {
@@ -305,12 +350,13 @@ impl ServiceContext {
         }
     }
 
-    /// Begins a stream. If the client requires a leader, the stream waits for one at its start, and ends without one.
+    /// Begins a stream. If the client requires a leader, the stream waits for one at its start, and
+    /// ends without one.
     ///
     /// # Errors
     ///
-    /// As [`ServiceContext::admit`]. But `no leader` only comes after the time that an open stream may be without one.
-    /// `server stopped`.
+    /// As [`ServiceContext::admit`]. But `no leader` only comes after the time that an open stream
+    /// may be without one. `server stopped`.
     pub(crate) async fn begin_stream(
         &self,
         method: Method,
@@ -319,7 +365,13 @@ impl ServiceContext {
         self.shared.client_versions.stream(client_version(metadata));
         let call = self.calls().stream(method);
         match self.admit_stream(method, metadata).await {
-            Ok(leader) => Ok((call, StreamEnd { draining: self.draining(), leader })),
+            Ok(leader) => Ok((
+                call,
+                StreamEnd {
+                    draining: self.draining(),
+                    leader,
+                },
+            )),
             Err(status) => {
                 call.end(status.code());
                 Err(status)
@@ -327,7 +379,11 @@ impl ServiceContext {
         }
     }
 
-    async fn admit_stream(&self, method: Method, metadata: &MetadataMap) -> Result<RequiredLeader, Status> {
+    async fn admit_stream(
+        &self,
+        method: Method,
+        metadata: &MetadataMap,
+    ) -> Result<RequiredLeader, Status> {
         check_client_version(metadata)?;
         if !method.suits_learner() {
             self.refuse_on_learner()?;
@@ -336,7 +392,8 @@ impl ServiceContext {
             return Ok(RequiredLeader::NotRequired);
         }
         let leader = RequiredLeader::awaited(self.handle().clone());
-        self.unless_stopping(async { leader.await.map_err(status) }).await
+        self.unless_stopping(async { leader.await.map_err(status) })
+            .await
     }
 
     fn has_leader(&self) -> bool {
@@ -352,15 +409,18 @@ fn client_version(metadata: &MetadataMap) -> Option<&str> {
 /// Checks that the client's version is UTF-8, as etcd does. Metadata may have any bytes from 32 on.
 fn check_client_version(metadata: &MetadataMap) -> Result<(), Status> {
     match metadata.get(CLIENT_VERSION) {
-        Some(version) if std::str::from_utf8(version.as_bytes()).is_err() => {
-            Err(Status::new(Code::InvalidArgument, "etcdserver: invalid client api version"))
-        }
+        Some(version) if std::str::from_utf8(version.as_bytes()).is_err() => Err(Status::new(
+            Code::InvalidArgument,
+            "etcdserver: invalid client api version",
+        )),
         Some(_) | None => Ok(()),
     }
 }
 
 fn requires_leader(metadata: &MetadataMap) -> bool {
-    metadata.get(REQUIRE_LEADER).is_some_and(|value| value.as_bytes() == b"true")
+    metadata
+        .get(REQUIRE_LEADER)
+        .is_some_and(|value| value.as_bytes() == b"true")
 }
 
 #[cfg(test)]
@@ -371,7 +431,10 @@ mod tests {
 
     fn metadata(name: &'static str, value: &[u8]) -> MetadataMap {
         let mut headers = HeaderMap::new();
-        headers.insert(name, HeaderValue::from_bytes(value).expect("a value of a header"));
+        headers.insert(
+            name,
+            HeaderValue::from_bytes(value).expect("a value of a header"),
+        );
         MetadataMap::from_headers(headers)
     }
 
@@ -381,7 +444,8 @@ mod tests {
         for text in [&b"3.6"[..], "3.6-\u{e4}".as_bytes()] {
             assert!(check_client_version(&metadata("client-api-version", text)).is_ok());
         }
-        let status = check_client_version(&metadata("client-api-version", b"3.6\xff")).expect_err("not UTF-8");
+        let status = check_client_version(&metadata("client-api-version", b"3.6\xff"))
+            .expect_err("not UTF-8");
         assert_eq!(status.code(), Code::InvalidArgument);
         assert_eq!(status.message(), "etcdserver: invalid client api version");
     }

@@ -1,7 +1,7 @@
 //! The stream of a backup. `etcdctl snapshot save` writes its parts to a file in order.
 //!
-//! Each part is read when the client can receive it, and none after it has disconnected. A truncated file has no
-//! checksum at its end.
+//! Each part is read when the client can receive it, and none after it has disconnected. A
+//! truncated file has no checksum at its end.
 
 use node::{Backup, BackupPart};
 use proto::etcdserverpb as pb;
@@ -27,12 +27,14 @@ impl Conversation for BackupResponses {
             end = self.end.reached() => return Err(status(end)),
             part = self.backup.next() => part.map_err(status)?,
         };
-        Ok(part.map(|BackupPart { bytes, remaining }| pb::SnapshotResponse {
-            // As in etcd, the parts have no header, because they are not about a revision.
-            header: None,
-            remaining_bytes: remaining,
-            blob: bytes,
-            version: version::STORAGE.to_owned(),
-        }))
+        Ok(
+            part.map(|BackupPart { bytes, remaining }| pb::SnapshotResponse {
+                // As in etcd, the parts have no header, because they are not about a revision.
+                header: None,
+                remaining_bytes: remaining,
+                blob: bytes,
+                version: version::STORAGE.to_owned(),
+            }),
+        )
     }
 }

@@ -1,4 +1,5 @@
-//! A call with one request and one answer. It is counted, and added to the audit log if there is one.
+//! A call with one request and one answer. It is counted, and added to the audit log if there is
+//! one.
 
 use tonic::{Response, Status};
 
@@ -19,7 +20,10 @@ impl<'a> Unary<'a> {
     }
 
     /// Ends the call with `result`.
-    pub(crate) fn answer<T: AuditedAnswer>(self, result: Result<T, Status>) -> Result<Response<T>, Status> {
+    pub(crate) fn answer<T: AuditedAnswer>(
+        self,
+        result: Result<T, Status>,
+    ) -> Result<Response<T>, Status> {
         self.entry.end_call(&result);
         let mut response = self.call.answer(result)?;
         LargeAnswer::mark(&mut response);

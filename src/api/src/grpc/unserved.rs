@@ -1,4 +1,5 @@
-//! Answers to calls of unknown methods. tonic refuses them without a text; etcd's clients know the texts of grpc-go.
+//! Answers to calls of unknown methods. tonic refuses them without a text; etcd's clients know the
+//! texts of grpc-go.
 
 use http::Response;
 use tonic::{Code, Status};
@@ -8,7 +9,9 @@ use crate::grpc::dispatch::is_service;
 /// Adds the reason to the answer if `path` has no method.
 pub(crate) fn with_reason<B: Default>(path: &str, response: Response<B>) -> Response<B> {
     let headers = response.headers();
-    let is_refused = headers.get(Status::GRPC_STATUS).map(|code| Code::from_bytes(code.as_bytes()));
+    let is_refused = headers
+        .get(Status::GRPC_STATUS)
+        .map(|code| Code::from_bytes(code.as_bytes()));
     if is_refused != Some(Code::Unimplemented) || headers.contains_key(Status::GRPC_MESSAGE) {
         return response;
     }
@@ -18,7 +21,9 @@ pub(crate) fn with_reason<B: Default>(path: &str, response: Response<B>) -> Resp
 fn reason(path: &str) -> String {
     match path.strip_prefix('/').unwrap_or(path).rsplit_once('/') {
         None => format!("malformed method name: {path:?}"),
-        Some((service, method)) if is_service(service) => format!("unknown method {method} for service {service}"),
+        Some((service, method)) if is_service(service) => {
+            format!("unknown method {method} for service {service}")
+        }
         Some((service, _)) => format!("unknown service {service}"),
     }
 }

@@ -1,14 +1,17 @@
 //! The Watch service: one stream of requests and one of responses, for any number of watchers.
 //!
-//! The member's hub decides about responses; this module translates them. Responses leave in the hub's order. A client
-//! that sends requests without reading only stops its own stream.
+//! The member's hub decides about responses; this module translates them. Responses leave in the
+//! hub's order. A client that sends requests without reading only stops its own stream.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use futures::stream::BoxStream;
 use model::{Identity, KEY_BYTES_MAX, KeyRange, Rejection, Revision};
-use node::{KeyedSemaphore, MemoryReservation, Unavailable, WatchEvents, WatchMessage, WatchRequest, WatchStream};
+use node::{
+    KeyedSemaphore, MemoryReservation, Unavailable, WatchEvents, WatchMessage, WatchRequest,
+    WatchStream,
+};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use tokio::sync::{OwnedSemaphorePermit, watch as latest};
@@ -30,19 +33,23 @@ use crate::grpc::service_context::{Answer, ServiceContext};
 use crate::large_messages::LargeMessages;
 use crate::methods::Method;
 
-/// Maximum number of messages that wait for a slow client, as in etcd. Beyond that, its watchers read from history.
+/// Maximum number of messages that wait for a slow client, as in etcd. Beyond that, its watchers
+/// read from history.
 const MESSAGES_MAX: usize = 128;
 
-/// Maximum number of messages that a stream takes before it looks for requests and for its end again.
+/// Maximum number of messages that a stream takes before it looks for requests and for its end
+/// again.
 const BURST_MAX: usize = 32;
 
 /// Memory of a watcher in bytes, without its range.
 const WATCHER_BYTES: usize = 1024;
 
-/// Maximum number of watchers of one [tenant](model::Identity::tenant) that is not root. One task serves the watchers of all users.
+/// Maximum number of watchers of one [tenant](model::Identity::tenant) that is not root. One task
+/// serves the watchers of all users.
 const USER_WATCHERS_MAX: usize = 50_000;
 
-/// Maximum number of watchers of one subject of access tokens. The rest of its tenant's limit stays for the other subjects.
+/// Maximum number of watchers of one subject of access tokens. The rest of its tenant's limit stays
+/// for the other subjects.
 const SUBJECT_WATCHERS_MAX: usize = USER_WATCHERS_MAX - USER_WATCHERS_MAX / 5;
 
 /// The watcher id in responses about all watchers of a stream, or about none.
@@ -64,13 +71,21 @@ struct WatcherLimits {
 
 impl WatcherLimits {
     fn new() -> Self {
-        Self { tenants: KeyedSemaphore::new(USER_WATCHERS_MAX), subjects: KeyedSemaphore::new(SUBJECT_WATCHERS_MAX) }
+        Self {
+            tenants: KeyedSemaphore::new(USER_WATCHERS_MAX),
+            subjects: KeyedSemaphore::new(SUBJECT_WATCHERS_MAX),
+        }
     }
 
     /// The permits for one watcher. Returns `None` at a limit.
     fn acquire(&self, identity: &Identity) -> Option<Permits> {
-        let permit = |limit: &KeyedSemaphore, name: &str| limit.of(name.as_bytes()).try_acquire_owned().ok();
-        let of_subject = if identity.is_user() { None } else { Some(permit(&self.subjects, &identity.client())?) };
+        let permit =
+            |limit: &KeyedSemaphore, name: &str| limit.of(name.as_bytes()).try_acquire_owned().ok();
+        let of_subject = if identity.is_user() {
+            None
+        } else {
+            Some(permit(&self.subjects, &identity.client())?)
+        };
         Some((permit(&self.tenants, identity.tenant())?, of_subject))
     }
 }
@@ -80,7 +95,10 @@ type Permits = (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>);
 
 impl Watch {
     pub(crate) fn new(context: ServiceContext) -> Self {
-        Self { context, limits: Arc::new(WatcherLimits::new()) }
+        Self {
+            context,
+            limits: Arc::new(WatcherLimits::new()),
+        }
     }
 }
 
@@ -88,12 +106,22 @@ impl Watch {
 impl pb::watch_server::Watch for Watch {
     type WatchStream = BoxStream<'static, Result<pb::WatchResponse, Status>>;
 
-    async fn watch(&self, request: Request<Streaming<pb::WatchRequest>>) -> Answer<Self::WatchStream> {
-        let (call, end) = self.context.begin_stream(Method::Watch, request.metadata()).await?;
+    async fn watch(
+        &self,
+        request: Request<Streaming<pb::WatchRequest>>,
+    ) -> Answer<Self::WatchStream> {
+        let (call, end) = self
+            .context
+            .begin_stream(Method::Watch, request.metadata())
+            .await?;
         let credentials = Credentials::of_call(request.metadata(), request.extensions());
         self.context.recognize(&credentials).await;
         let large = self.context.large_messages(&request);
-        let account = request.extensions().get::<Account>().cloned().unwrap_or_default();
+        let account = request
+            .extensions()
+            .get::<Account>()
+            .cloned()
+            .unwrap_or_default();
         let watchers = self.context.handle().watch(MESSAGES_MAX);
         watchers.set_reader(account.responses().reader(""));
         let session = Session {
@@ -162,7 +190,8 @@ struct Session {
     ranges: BTreeMap<i64, KeyRange>,
     account: Account,
     limits: Arc<WatcherLimits>,
-    /// Reservation of each watcher. The hub also keeps one that was compacted or denied, until the client cancels it.
+    /// Reservation of each watcher. The hub also keeps one that was compacted or denied, until the
+    /// client cancels it.
     reserved: BTreeMap<i64, Reservation>,
     /// Watchers that the client may no longer read. Each gets a last response.
     denied: BTreeSet<i64>,
@@ -172,15 +201,16 @@ struct Session {
     /// Expiry of the access token that created the watchers. The stream ends with it.
     expires_at: Option<Instant>,
     requests: Streaming<pb::WatchRequest>,
-    /// Whether the client has closed its side of the stream. As in etcd, its watchers remain until it disconnects.
+    /// Whether the client has closed its side of the stream. As in etcd, its watchers remain until
+    /// it disconnects.
     is_heard_out: bool,
     watchers: WatchStream,
     end: StreamEnd,
     asking: Option<Asking>,
     /// Requested watchers without an answer, in order.
     creating: VecDeque<(Large, KeyRange, Reservation)>,
-    /// The refusal of the last request. It waits for the answers to earlier ones, because clients match answers by
-    /// their order.
+    /// The refusal of the last request. It waits for the answers to earlier ones, because clients
+    /// match answers by their order.
     refused: Option<pb::WatchResponse>,
     /// Watchers that accept fragmented responses.
     fragmented: BTreeSet<i64>,
@@ -207,7 +237,10 @@ impl Conversation for Session {
             if let Some(end) = self.denied.pop_first().and_then(|id| self.end_denied(id)) {
                 return Ok(Some(end));
             }
-            if std::mem::take(&mut self.is_dismissed) && self.ranges.is_empty() && self.creating.is_empty() {
+            if std::mem::take(&mut self.is_dismissed)
+                && self.ranges.is_empty()
+                && self.creating.is_empty()
+            {
                 return Err(status(Rejection::PermissionDenied));
             }
             if self.creating.is_empty()
@@ -222,7 +255,9 @@ impl Conversation for Session {
                 message
             } else {
                 self.burst_left = 0;
-                let Some(message) = self.wait(call).await? else { continue };
+                let Some(message) = self.wait(call).await? else {
+                    continue;
+                };
                 self.burst_left = BURST_MAX - 1;
                 message
             };
@@ -255,7 +290,8 @@ fn bytes_of(range: &KeyRange) -> usize {
     WATCHER_BYTES + range.start().len() + range.range_end().len()
 }
 
-/// Passes a request to the hub. If the future is dropped it has done nothing, and the call is repeated.
+/// Passes a request to the hub. If the future is dropped it has done nothing, and the call is
+/// repeated.
 async fn ask(watchers: &WatchStream, asking: Option<&Asking>) {
     match asking {
         Some(Asking::Create(request)) => watchers.create(request.clone()).await,
@@ -266,12 +302,14 @@ async fn ask(watchers: &WatchStream, asking: Option<&Asking>) {
 }
 
 impl Session {
-    /// Waits for a message of the hub. Returns `None` after it has processed a request or a change of permissions instead.
+    /// Waits for a message of the hub. Returns `None` after it has processed a request or a change
+    /// of permissions instead.
     async fn wait(&mut self, call: &StreamCall) -> Result<Option<WatchMessage>, Status> {
         // The queue of a stream with very many watchers may never be empty.
         consume_budget().await;
-        // Requests have priority over messages. Otherwise a busy watcher could not be cancelled. They cannot starve
-        // the messages: the answer to a request needs space in the queue, and only reading frees space.
+        // Requests have priority over messages. Otherwise a busy watcher could not be cancelled.
+        // They cannot starve the messages: the answer to a request needs space in the queue, and
+        // only reading frees space.
         tokio::select! {
             biased;
             end = self.end.reached() => return Err(status(end)),
@@ -311,8 +349,13 @@ impl Session {
                 let Some(part) = self.reserve(&watched.range) else {
                     return Some(self.refusal(&Status::resource_exhausted(WATCHER_LIMIT)));
                 };
-                let large = if create.fragment { Large::Fragmented } else { Large::Whole };
-                self.creating.push_back((large, watched.range.clone(), part));
+                let large = if create.fragment {
+                    Large::Fragmented
+                } else {
+                    Large::Whole
+                };
+                self.creating
+                    .push_back((large, watched.range.clone(), part));
                 Some(Asking::Create(watched))
             }
             Some(RequestUnion::CancelRequest(cancel)) => Some(Asking::Cancel(cancel.watch_id)),
@@ -332,7 +375,10 @@ impl Session {
         } else {
             None
         };
-        Some(Reservation { _memory: memory, _permits: permits })
+        Some(Reservation {
+            _memory: memory,
+            _permits: permits,
+        })
     }
 
     async fn permit(&mut self, request: &WatchRequest) -> Result<(), Status> {
@@ -340,16 +386,23 @@ impl Session {
         if !handle.auth().is_enabled() {
             return Ok(());
         }
-        let (identity, expires_at) = self.context.identify(&self.credentials).await.map_err(status)?;
+        let (identity, expires_at) = self
+            .context
+            .identify(&self.credentials)
+            .await
+            .map_err(status)?;
         if let Some(trail) = &self.trail {
             trail.is_of(&identity.user);
         }
         let auth = handle.auth();
         auth.permit_login(&identity).map_err(status)?;
-        auth.with_catch_up(&identity, || auth.permit_read(&identity, &request.range)).await.map_err(status)?;
+        auth.with_catch_up(&identity, || auth.permit_read(&identity, &request.range))
+            .await
+            .map_err(status)?;
         self.expires_at = expires_at;
         self.large.set_user(self.context.paces(), identity.tenant());
-        self.watchers.set_reader(self.account.responses().reader(identity.tenant()));
+        self.watchers
+            .set_reader(self.account.responses().reader(identity.tenant()));
         self.identity = identity;
         Ok(())
     }
@@ -360,7 +413,10 @@ impl Session {
         let now = handle.auth().revision();
         if now != self.auth_seen {
             self.auth_seen = now;
-            let denied = self.ranges.iter().filter(|(_, range)| !handle.auth().may_still_read(&self.identity, range));
+            let denied = self
+                .ranges
+                .iter()
+                .filter(|(_, range)| !handle.auth().may_still_read(&self.identity, range));
             self.denied = denied.map(|(id, _)| *id).collect();
         }
     }
@@ -370,7 +426,11 @@ impl Session {
         self.forget(id)?;
         self.is_dismissed = true;
         let refusal = self.refusal(&status(Rejection::PermissionDenied));
-        Some(pb::WatchResponse { created: false, watch_id: id, ..refusal })
+        Some(pb::WatchResponse {
+            created: false,
+            watch_id: id,
+            ..refusal
+        })
     }
 
     /// Removes a watcher that has ended. `None` if it is unknown.
@@ -379,7 +439,8 @@ impl Session {
         self.ranges.remove(&id).map(drop)
     }
 
-    /// etcd's refusal of a watcher. It has the whole error in Go's form, because clients match on it.
+    /// etcd's refusal of a watcher. It has the whole error in Go's form, because clients match on
+    /// it.
     fn refusal(&self, status: &Status) -> pb::WatchResponse {
         let code = name_of_code(status.code());
         pb::WatchResponse {
@@ -395,7 +456,12 @@ impl Session {
             WatchMessage::Created { id, revision } => {
                 if let Some((large, range, part)) = self.creating.pop_front() {
                     // Permissions may have changed while the watcher was created.
-                    if !self.context.handle().auth().may_still_read(&self.identity, &range) {
+                    if !self
+                        .context
+                        .handle()
+                        .auth()
+                        .may_still_read(&self.identity, &range)
+                    {
                         self.denied.insert(id);
                     }
                     self.ranges.insert(id, range);
@@ -404,7 +470,10 @@ impl Session {
                         self.fragmented.insert(id);
                     }
                 }
-                pb::WatchResponse { created: true, ..self.about(id, revision) }
+                pb::WatchResponse {
+                    created: true,
+                    ..self.about(id, revision)
+                }
             }
             WatchMessage::CreateRefused { reason, revision } => {
                 self.creating.pop_front();
@@ -416,13 +485,21 @@ impl Session {
                 }
             }
             WatchMessage::Events(events) => self.events(&events),
-            WatchMessage::Progress { id, revision } => self.about(id.unwrap_or(NO_WATCHER), revision),
+            WatchMessage::Progress { id, revision } => {
+                self.about(id.unwrap_or(NO_WATCHER), revision)
+            }
             WatchMessage::Canceled { id, revision } => {
                 self.reserved.remove(&id);
                 self.forget(id);
-                pb::WatchResponse { canceled: true, ..self.about(id, revision) }
+                pb::WatchResponse {
+                    canceled: true,
+                    ..self.about(id, revision)
+                }
             }
-            WatchMessage::Compacted { id, compact_revision } => {
+            WatchMessage::Compacted {
+                id,
+                compact_revision,
+            } => {
                 self.forget(id);
                 pb::WatchResponse {
                     canceled: true,
@@ -434,15 +511,31 @@ impl Session {
     }
 
     fn about(&self, watch_id: i64, revision: Revision) -> pb::WatchResponse {
-        pb::WatchResponse { header: Some(self.context.header(revision)), watch_id, ..Default::default() }
+        pb::WatchResponse {
+            header: Some(self.context.header(revision)),
+            watch_id,
+            ..Default::default()
+        }
     }
 
-    /// Sends many or large events. They are converted only in their turn, because until then all streams share one copy.
+    /// Sends many or large events. They are converted only in their turn, because until then all
+    /// streams share one copy.
     async fn send_large(&mut self, events: WatchEvents, call: &StreamCall) -> Result<(), Status> {
         let about = self.about(events.id, events.revision);
-        let bytes_max =
-            if self.fragmented.contains(&events.id) { self.context.message_bytes_max() } else { usize::MAX };
-        let make = move || fragment::cut(pb::WatchResponse { events: convert::events(&events), ..about }, bytes_max);
+        let bytes_max = if self.fragmented.contains(&events.id) {
+            self.context.message_bytes_max()
+        } else {
+            usize::MAX
+        };
+        let make = move || {
+            fragment::cut(
+                pb::WatchResponse {
+                    events: convert::events(&events),
+                    ..about
+                },
+                bytes_max,
+            )
+        };
         let sent = tokio::select! {
             biased;
             end = self.end.reached() => return Err(status(end)),
@@ -456,12 +549,17 @@ impl Session {
     }
 
     fn events(&mut self, events: &WatchEvents) -> pb::WatchResponse {
-        let response = pb::WatchResponse { events: convert::events(events), ..self.about(events.id, events.revision) };
+        let response = pb::WatchResponse {
+            events: convert::events(events),
+            ..self.about(events.id, events.revision)
+        };
         if !self.fragmented.contains(&events.id) {
             return response;
         }
         self.pieces = fragment::cut(response, self.context.message_bytes_max());
-        self.pieces.pop_front().expect("a response is at least one piece")
+        self.pieces
+            .pop_front()
+            .expect("a response is at least one piece")
     }
 }
 
@@ -475,10 +573,18 @@ mod tests {
     fn one_subject_leaves_watchers_for_the_others_of_its_tenant() {
         let limits = WatcherLimits::new();
         let take_all = |subject: &str| -> Vec<Permits> {
-            let identity =
-                Identity::of_subject(subject.to_owned(), Grant::everything().of_tenant("issuer", "a").into());
+            let identity = Identity::of_subject(
+                subject.to_owned(),
+                Grant::everything().of_tenant("issuer", "a").into(),
+            );
             std::iter::from_fn(|| limits.acquire(&identity)).collect()
         };
-        assert_eq!(["first", "second", "third"].map(take_all).each_ref().map(Vec::len), [40_000, 10_000, 0]);
+        assert_eq!(
+            ["first", "second", "third"]
+                .map(take_all)
+                .each_ref()
+                .map(Vec::len),
+            [40_000, 10_000, 0]
+        );
     }
 }

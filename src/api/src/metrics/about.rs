@@ -16,9 +16,19 @@ pub(super) struct VersionCollector;
 impl Collector for VersionCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let label = ("server_version", version::SERVER);
-        labelled(&mut encoder, "etcd_server_version", "The etcd release whose behaviour the server has.", label)?;
+        labelled(
+            &mut encoder,
+            "etcd_server_version",
+            "The etcd release whose behaviour the server has.",
+            label,
+        )?;
         let label = ("cluster_version", version::CLUSTER);
-        labelled(&mut encoder, "etcd_cluster_version", "The features that all members have.", label)
+        labelled(
+            &mut encoder,
+            "etcd_cluster_version",
+            "The features that all members have.",
+            label,
+        )
     }
 }
 
@@ -29,10 +39,23 @@ pub(super) struct ProcessCollector;
 impl Collector for ProcessCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         if let Some(usage) = Usage::now() {
-            counter(&mut encoder, "process_cpu_seconds", "CPU time in seconds.", usage.cpu_seconds)?;
+            counter(
+                &mut encoder,
+                "process_cpu_seconds",
+                "CPU time in seconds.",
+                usage.cpu_seconds,
+            )?;
             for (name, help, bytes) in [
-                ("process_resident_memory_bytes", "Resident memory in bytes.", usage.resident_bytes),
-                ("process_virtual_memory_bytes", "Address space in bytes.", usage.virtual_bytes),
+                (
+                    "process_resident_memory_bytes",
+                    "Resident memory in bytes.",
+                    usage.resident_bytes,
+                ),
+                (
+                    "process_virtual_memory_bytes",
+                    "Address space in bytes.",
+                    usage.virtual_bytes,
+                ),
             ] {
                 gauge(&mut encoder, name, help, signed(bytes))?;
             }
@@ -42,7 +65,10 @@ impl Collector for ProcessCollector {
             }
         }
         if let Some(bytes) = process::virtual_bytes_max() {
-            #[expect(clippy::cast_precision_loss, reason = "other clients write a floating-point number too")]
+            #[expect(
+                clippy::cast_precision_loss,
+                reason = "other clients write a floating-point number too"
+            )]
             gauge(
                 &mut encoder,
                 "process_virtual_memory_max_bytes",

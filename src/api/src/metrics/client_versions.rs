@@ -10,8 +10,8 @@ use prometheus_client::metrics::MetricType;
 
 use super::encode::{family, growing, read};
 
-/// Number of distinct versions: 3.0 to 3.30, and one for all others. Clients can send any text, and each would be a
-/// series.
+/// Number of distinct versions: 3.0 to 3.30, and one for all others. Clients can send any text, and
+/// each would be a series.
 const PLACES: usize = 32;
 
 /// Counts calls by version. Cheap to clone; all clones share the counts.
@@ -39,11 +39,16 @@ impl ClientVersions {
 
 fn place_of(version: Option<&str>) -> usize {
     let minor = version.and_then(|version| version.strip_prefix("3.")?.parse::<u8>().ok());
-    minor.map(|minor| usize::from(minor) + 1).filter(|place| *place < PLACES).unwrap_or(0)
+    minor
+        .map(|minor| usize::from(minor) + 1)
+        .filter(|place| *place < PLACES)
+        .unwrap_or(0)
 }
 
 fn version_at(place: usize) -> String {
-    place.checked_sub(1).map_or_else(|| "unknown".to_owned(), |minor| format!("3.{minor}"))
+    place
+        .checked_sub(1)
+        .map_or_else(|| "unknown".to_owned(), |minor| format!("3.{minor}"))
 }
 
 impl Collector for ClientVersions {
@@ -52,12 +57,20 @@ impl Collector for ClientVersions {
         let rows = kinds.into_iter().flat_map(|(kind, counts)| {
             counts.iter().enumerate().filter_map(move |(place, count)| {
                 let count = read(count);
-                let labels = [("type", kind.to_owned()), ("client_api_version", version_at(place))];
+                let labels = [
+                    ("type", kind.to_owned()),
+                    ("client_api_version", version_at(place)),
+                ];
                 (count > 0).then_some((labels, count))
             })
         });
         let help = "Calls by the API version of their clients.";
-        family(&mut encoder, ("etcd_server_client_requests", help, MetricType::Counter), rows, growing)
+        family(
+            &mut encoder,
+            ("etcd_server_client_requests", help, MetricType::Counter),
+            rows,
+            growing,
+        )
     }
 }
 

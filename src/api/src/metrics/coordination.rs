@@ -1,5 +1,5 @@
-//! Metrics of sessions, locks, elections and rollouts. Those about the cluster are the same on all members, so adding
-//! them up makes no sense.
+//! Metrics of sessions, locks, elections and rollouts. Those about the cluster are the same on all
+//! members, so adding them up makes no sense.
 
 use std::fmt;
 
@@ -20,9 +20,21 @@ impl Collector for CoordinationCollector {
         let measured = self.0.metrics();
         let in_use = self.0.in_use();
         for (name, help, value) in [
-            ("quorate_sessions", "Open sessions in the cluster.", in_use.sessions),
-            ("quorate_locks_held", "Locks and semaphores with a holder in the cluster.", in_use.locks),
-            ("quorate_elections", "Elections with a leader in the cluster.", in_use.elections),
+            (
+                "quorate_sessions",
+                "Open sessions in the cluster.",
+                in_use.sessions,
+            ),
+            (
+                "quorate_locks_held",
+                "Locks and semaphores with a holder in the cluster.",
+                in_use.locks,
+            ),
+            (
+                "quorate_elections",
+                "Elections with a leader in the cluster.",
+                in_use.elections,
+            ),
             (
                 "quorate_claims_waiting",
                 "Claims on locks and candidacies for which clients of this member wait.",
@@ -32,10 +44,20 @@ impl Collector for CoordinationCollector {
             gauge(&mut encoder, name, help, signed(value))?;
         }
         let help = "Waiting time of clients of this member until they got a lock or an election.";
-        histogram(&mut encoder, "quorate_claim_wait_seconds", help, &measured.claim_waits.counts())?;
+        histogram(
+            &mut encoder,
+            "quorate_claim_wait_seconds",
+            help,
+            &measured.claim_waits.counts(),
+        )?;
         let help = "Rollouts of the cluster that reached a state while this member ran.";
         let rows = RolloutState::ALL.into_iter().zip(&measured.rollouts);
         let rows = rows.map(|(state, count)| ([("state", state.name().to_owned())], read(count)));
-        family(&mut encoder, ("quorate_config_rollouts", help, MetricType::Counter), rows, growing)
+        family(
+            &mut encoder,
+            ("quorate_config_rollouts", help, MetricType::Counter),
+            rows,
+            growing,
+        )
     }
 }

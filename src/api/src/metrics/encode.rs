@@ -4,7 +4,9 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use model::DurationCounts;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelValue, EncodeMetric, MetricEncoder, NoLabelSet};
+use prometheus_client::encoding::{
+    DescriptorEncoder, EncodeLabelValue, EncodeMetric, MetricEncoder, NoLabelSet,
+};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
@@ -17,7 +19,12 @@ pub(crate) fn read(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
 }
 
-pub(super) fn gauge<N>(encoder: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: N) -> Result<(), fmt::Error>
+pub(super) fn gauge<N>(
+    encoder: &mut DescriptorEncoder<'_>,
+    name: &str,
+    help: &str,
+    value: N,
+) -> Result<(), fmt::Error>
 where
     ConstGauge<N>: EncodeMetric,
 {
@@ -30,7 +37,10 @@ pub(super) fn histogram(
     help: &str,
     durations: &DurationCounts,
 ) -> Result<(), fmt::Error> {
-    spread(durations, encoder.encode_descriptor(name, help, None, MetricType::Histogram)?)
+    spread(
+        durations,
+        encoder.encode_descriptor(name, help, None, MetricType::Histogram)?,
+    )
 }
 
 pub(super) fn counter<N>(
@@ -42,7 +52,12 @@ pub(super) fn counter<N>(
 where
     ConstCounter<N>: EncodeMetric,
 {
-    ConstCounter::new(value).encode(encoder.encode_descriptor(name, help, None, MetricType::Counter)?)
+    ConstCounter::new(value).encode(encoder.encode_descriptor(
+        name,
+        help,
+        None,
+        MetricType::Counter,
+    )?)
 }
 
 /// A series that is always 1. Its label has the information.
@@ -85,6 +100,14 @@ pub(super) fn level(value: u64, metric: MetricEncoder<'_>) -> Result<(), fmt::Er
 }
 
 /// A histogram in a family.
-pub(crate) fn spread(durations: &DurationCounts, mut metric: MetricEncoder<'_>) -> Result<(), fmt::Error> {
-    metric.encode_histogram::<NoLabelSet>(durations.seconds, durations.count, &durations.buckets, None)
+pub(crate) fn spread(
+    durations: &DurationCounts,
+    mut metric: MetricEncoder<'_>,
+) -> Result<(), fmt::Error> {
+    metric.encode_histogram::<NoLabelSet>(
+        durations.seconds,
+        durations.count,
+        &durations.buckets,
+        None,
+    )
 }

@@ -1,8 +1,8 @@
-//! The two formats of the metrics page: OpenMetrics for clients that request it, and otherwise Prometheus' text format,
-//! as in etcd.
+//! The two formats of the metrics page: OpenMetrics for clients that request it, and otherwise
+//! Prometheus' text format, as in etcd.
 //!
-//! They name counters differently: `# TYPE etcd_mvcc_put counter` in OpenMetrics, `# TYPE etcd_mvcc_put_total counter`
-//! in the text format.
+//! They name counters differently: `# TYPE etcd_mvcc_put counter` in OpenMetrics,
+//! `# TYPE etcd_mvcc_put_total counter` in the text format.
 
 use http::HeaderMap;
 use http::header::ACCEPT;
@@ -17,14 +17,22 @@ pub(crate) enum Format {
 impl Format {
     /// The format that `Accept` names.
     pub(crate) fn accepted(headers: &HeaderMap) -> Self {
-        let lists = headers.get_all(ACCEPT).into_iter().filter_map(|value| value.to_str().ok());
+        let lists = headers
+            .get_all(ACCEPT)
+            .into_iter()
+            .filter_map(|value| value.to_str().ok());
         let mut types = lists.flat_map(|list| list.split(','));
         let is_wanted = types.any(|one| {
             let mut parts = one.split(';').map(str::trim);
             let is_open_metrics = parts.next() == Some("application/openmetrics-text");
-            is_open_metrics && !parts.any(|part| matches!(part, "q=0" | "q=0.0" | "q=0.00" | "q=0.000"))
+            is_open_metrics
+                && !parts.any(|part| matches!(part, "q=0" | "q=0.0" | "q=0.00" | "q=0.000"))
         });
-        if is_wanted { Self::OpenMetrics } else { Self::Text }
+        if is_wanted {
+            Self::OpenMetrics
+        } else {
+            Self::Text
+        }
     }
 
     pub(crate) const fn content_type(self) -> &'static str {
@@ -48,7 +56,9 @@ fn text(page: &str) -> String {
     let mut lines = page.lines().peekable();
     while let Some(line) = lines.next() {
         let is_help_of_counter = line.starts_with("# HELP ")
-            && lines.peek().is_some_and(|next| next.starts_with("# TYPE ") && next.ends_with(" counter"));
+            && lines
+                .peek()
+                .is_some_and(|next| next.starts_with("# TYPE ") && next.ends_with(" counter"));
         let is_type_of_counter = line.starts_with("# TYPE ") && line.ends_with(" counter");
         if line == "# EOF" || line.starts_with("# UNIT ") {
             continue;
@@ -70,8 +80,7 @@ mod tests {
 
     #[test]
     fn the_format_goes_by_accept() {
-        const PROMETHEUS: &str =
-            "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.3,*/*;q=0.1";
+        const PROMETHEUS: &str = "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.3,*/*;q=0.1";
         for (accept, expected) in [
             ("", Format::Text),
             ("*/*", Format::Text),
@@ -88,8 +97,7 @@ mod tests {
     #[test]
     fn counters_have_their_whole_name_in_the_text_format() {
         let page = "# HELP a Help of a.\n# TYPE a counter\na_total 1\n# HELP b Help.\n# TYPE b gauge\n# UNIT b x\nb 2\n# EOF\n";
-        let expected =
-            "# HELP a_total Help of a.\n# TYPE a_total counter\na_total 1\n# HELP b Help.\n# TYPE b gauge\nb 2\n";
+        let expected = "# HELP a_total Help of a.\n# TYPE a_total counter\na_total 1\n# HELP b Help.\n# TYPE b gauge\nb 2\n";
         assert_eq!(Format::Text.write(page.to_owned()), expected);
         assert_eq!(Format::OpenMetrics.write(page.to_owned()), page);
     }

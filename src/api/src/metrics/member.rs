@@ -22,11 +22,31 @@ impl Collector for MemberCollector {
         let member = self.0.header().member_id;
         let quota = self.0.config().upkeep.quota_bytes;
         let gauges = [
-            ("etcd_server_has_leader", "Whether a leader is known.", i64::from(status.leader.is_some())),
-            ("etcd_server_is_leader", "Whether this member leads.", i64::from(status.leader == Some(member))),
-            ("etcd_server_is_learner", "Whether this member is a learner.", i64::from(self.0.cluster().is_learner())),
-            ("etcd_server_quota_backend_bytes", "Quota of live data in bytes.", quota.map_or(NO_QUOTA, signed)),
-            ("etcd_mvcc_db_total_size_in_bytes", "Size of the store in bytes.", signed(status.size)),
+            (
+                "etcd_server_has_leader",
+                "Whether a leader is known.",
+                i64::from(status.leader.is_some()),
+            ),
+            (
+                "etcd_server_is_leader",
+                "Whether this member leads.",
+                i64::from(status.leader == Some(member)),
+            ),
+            (
+                "etcd_server_is_learner",
+                "Whether this member is a learner.",
+                i64::from(self.0.cluster().is_learner()),
+            ),
+            (
+                "etcd_server_quota_backend_bytes",
+                "Quota of live data in bytes.",
+                quota.map_or(NO_QUOTA, signed),
+            ),
+            (
+                "etcd_mvcc_db_total_size_in_bytes",
+                "Size of the store in bytes.",
+                signed(status.size),
+            ),
             (
                 "etcd_mvcc_db_total_size_in_use_in_bytes",
                 "Bytes of the store that have data.",
@@ -37,7 +57,11 @@ impl Collector for MemberCollector {
                 "Number of keys, without deleted ones.",
                 self.0.maintenance().key_count(),
             ),
-            ("etcd_debugging_mvcc_current_revision", "Revision of the store.", self.0.revision().get()),
+            (
+                "etcd_debugging_mvcc_current_revision",
+                "Revision of the store.",
+                self.0.revision().get(),
+            ),
             (
                 "etcd_debugging_mvcc_compact_revision",
                 "Revision of the last compaction.",
@@ -53,23 +77,59 @@ impl Collector for MemberCollector {
         encode_levels(&mut encoder, &self.0)?;
         encode_durations(&mut encoder, self.0.metrics())?;
         let help = "Index of the last committed log entry.";
-        counter(&mut encoder, "etcd_server_proposals_committed", help, status.committed.get())?;
+        counter(
+            &mut encoder,
+            "etcd_server_proposals_committed",
+            help,
+            status.committed.get(),
+        )?;
         let help = "Index of the last log entry that this member has applied.";
-        counter(&mut encoder, "etcd_server_proposals_applied", help, status.applied.get())?;
+        counter(
+            &mut encoder,
+            "etcd_server_proposals_applied",
+            help,
+            status.applied.get(),
+        )?;
         let id = format!("{:x}", member.get());
-        labelled(&mut encoder, "etcd_server_id", "The member's id.", ("server_id", &id))
+        labelled(
+            &mut encoder,
+            "etcd_server_id",
+            "The member's id.",
+            ("server_id", &id),
+        )
     }
 }
 
 impl MemberCollector {
-    /// Encodes the alarms. If they cannot be read the member is about to stop, but the other metrics are still useful.
+    /// Encodes the alarms. If they cannot be read the member is about to stop, but the other
+    /// metrics are still useful.
     fn encode_alarms(&self, encoder: &mut DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let alarms = self.0.maintenance().alarms().unwrap_or_default().into_iter();
+        let alarms = self
+            .0
+            .maintenance()
+            .alarms()
+            .unwrap_or_default()
+            .into_iter();
         let rows = alarms.map(|alarm| {
             let member = format!("{:x}", alarm.member.get());
-            ([("server_id", member), ("alarm_type", alarm.kind.to_string())], 1)
+            (
+                [
+                    ("server_id", member),
+                    ("alarm_type", alarm.kind.to_string()),
+                ],
+                1,
+            )
         });
-        family(encoder, ("etcd_debugging_server_alarms", "Active alarms.", MetricType::Gauge), rows, level)
+        family(
+            encoder,
+            (
+                "etcd_debugging_server_alarms",
+                "Active alarms.",
+                MetricType::Gauge,
+            ),
+            rows,
+            level,
+        )
     }
 
     /// Encodes those features of etcd that can be switched here.
@@ -80,11 +140,18 @@ impl MemberCollector {
             ("InitialCorruptCheck", upkeep.checks_at_start),
         ];
         let rows = features.map(|(name, is_enabled)| {
-            ([("name", name.to_owned()), ("stage", "ALPHA".to_owned())], u64::from(is_enabled))
+            (
+                [("name", name.to_owned()), ("stage", "ALPHA".to_owned())],
+                u64::from(is_enabled),
+            )
         });
         family(
             encoder,
-            ("etcd_server_feature_enabled", "Whether a feature is enabled.", MetricType::Gauge),
+            (
+                "etcd_server_feature_enabled",
+                "Whether a feature is enabled.",
+                MetricType::Gauge,
+            ),
             rows,
             level,
         )
@@ -94,8 +161,16 @@ impl MemberCollector {
 fn encode_counters(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Result<(), fmt::Error> {
     let measured = handle.metrics();
     for (name, help, value) in [
-        ("etcd_server_leader_changes_seen", "Changes of the leader.", read(&measured.leader_changes)),
-        ("etcd_server_proposals_failed", "Proposals without an answer.", read(&measured.proposals_failed)),
+        (
+            "etcd_server_leader_changes_seen",
+            "Changes of the leader.",
+            read(&measured.leader_changes),
+        ),
+        (
+            "etcd_server_proposals_failed",
+            "Proposals without an answer.",
+            read(&measured.proposals_failed),
+        ),
         (
             "etcd_server_read_indexes_failed",
             "Linearizable reads without a confirmation by the leader.",
@@ -110,12 +185,36 @@ fn encode_counters(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Resu
         ("etcd_mvcc_delete", "Keys deleted.", read(&measured.deletes)),
         ("etcd_mvcc_range", "Ranges read.", read(&measured.ranges)),
         ("etcd_mvcc_txn", "Transactions.", read(&measured.txns)),
-        ("etcd_debugging_lease_granted", "Leases created.", read(&measured.leases_granted)),
-        ("etcd_debugging_lease_revoked", "Leases ended.", read(&measured.leases_revoked)),
-        ("etcd_debugging_lease_renewed", "Keepalives while this member led.", read(&measured.leases_renewed)),
-        ("etcd_debugging_server_lease_expired", "Expired leases.", read(&measured.leases_expired)),
-        ("etcd_debugging_mvcc_events", "Events sent to watchers.", handle.watch_counters().events.get()),
-        ("etcd_debugging_mvcc_db_compaction_keys", "Old versions of keys removed.", handle.reclaimed_versions()),
+        (
+            "etcd_debugging_lease_granted",
+            "Leases created.",
+            read(&measured.leases_granted),
+        ),
+        (
+            "etcd_debugging_lease_revoked",
+            "Leases ended.",
+            read(&measured.leases_revoked),
+        ),
+        (
+            "etcd_debugging_lease_renewed",
+            "Keepalives while this member led.",
+            read(&measured.leases_renewed),
+        ),
+        (
+            "etcd_debugging_server_lease_expired",
+            "Expired leases.",
+            read(&measured.leases_expired),
+        ),
+        (
+            "etcd_debugging_mvcc_events",
+            "Events sent to watchers.",
+            handle.watch_counters().events.get(),
+        ),
+        (
+            "etcd_debugging_mvcc_db_compaction_keys",
+            "Old versions of keys removed.",
+            handle.reclaimed_versions(),
+        ),
     ] {
         counter(encoder, name, help, value)?;
     }
@@ -126,12 +225,36 @@ fn encode_counters(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Resu
 fn encode_levels(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Result<(), fmt::Error> {
     let measured = handle.metrics();
     for (name, help, value) in [
-        ("etcd_server_proposals_pending", "Pending proposals.", read(&measured.proposals_pending)),
-        ("etcd_disk_wal_write_bytes_total", "Bytes written to the log.", read(&measured.log_bytes)),
-        ("etcd_disk_defrag_inflight", "Defragmentations in progress.", read(&measured.defragmentations_under_way)),
-        ("etcd_debugging_mvcc_total_put_size_in_bytes", "Bytes of keys and values written.", read(&measured.put_bytes)),
-        ("etcd_debugging_mvcc_watch_stream_total", "Watch streams.", handle.watch_counters().streams.get()),
-        ("etcd_debugging_mvcc_watcher_total", "Watchers.", handle.watch_counters().watchers.get()),
+        (
+            "etcd_server_proposals_pending",
+            "Pending proposals.",
+            read(&measured.proposals_pending),
+        ),
+        (
+            "etcd_disk_wal_write_bytes_total",
+            "Bytes written to the log.",
+            read(&measured.log_bytes),
+        ),
+        (
+            "etcd_disk_defrag_inflight",
+            "Defragmentations in progress.",
+            read(&measured.defragmentations_under_way),
+        ),
+        (
+            "etcd_debugging_mvcc_total_put_size_in_bytes",
+            "Bytes of keys and values written.",
+            read(&measured.put_bytes),
+        ),
+        (
+            "etcd_debugging_mvcc_watch_stream_total",
+            "Watch streams.",
+            handle.watch_counters().streams.get(),
+        ),
+        (
+            "etcd_debugging_mvcc_watcher_total",
+            "Watchers.",
+            handle.watch_counters().watchers.get(),
+        ),
         (
             "etcd_debugging_mvcc_slow_watcher_total",
             "Watchers that are behind and read history.",
@@ -142,30 +265,66 @@ fn encode_levels(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Result
             "Time of the last compaction in seconds since 1970.",
             read(&measured.compacted_at_ms) / 1000,
         ),
-        ("etcd_debugging_auth_revision", "Revision of users and roles.", handle.auth().current().revision()),
+        (
+            "etcd_debugging_auth_revision",
+            "Revision of users and roles.",
+            handle.auth().current().revision(),
+        ),
     ] {
         gauge(encoder, name, help, signed(value))?;
     }
     Ok(())
 }
 
-fn encode_durations(encoder: &mut DescriptorEncoder<'_>, measured: &Metrics) -> Result<(), fmt::Error> {
+fn encode_durations(
+    encoder: &mut DescriptorEncoder<'_>,
+    measured: &Metrics,
+) -> Result<(), fmt::Error> {
     for (name, help, durations) in [
-        ("etcd_disk_wal_write_duration_seconds", "Duration of writes to the log.", measured.log_writes.counts()),
-        ("etcd_disk_wal_fsync_duration_seconds", "Duration of fsyncs of the log.", measured.log_syncs.counts()),
+        (
+            "etcd_disk_wal_write_duration_seconds",
+            "Duration of writes to the log.",
+            measured.log_writes.counts(),
+        ),
+        (
+            "etcd_disk_wal_fsync_duration_seconds",
+            "Duration of fsyncs of the log.",
+            measured.log_syncs.counts(),
+        ),
         (
             "etcd_disk_backend_defrag_duration_seconds",
             "Duration of defragmentations.",
             measured.defragmentations.counts(),
         ),
-        ("etcd_mvcc_hash_duration_seconds", "Duration of checksums of the state.", measured.whole_hashes.counts()),
-        ("etcd_mvcc_hash_rev_duration_seconds", "Duration of checksums of the keys.", measured.hashes.counts()),
-        ("etcd_debugging_lease_ttl_total", "TTL of granted leases in seconds.", measured.lease_ttls.counts()),
+        (
+            "etcd_mvcc_hash_duration_seconds",
+            "Duration of checksums of the state.",
+            measured.whole_hashes.counts(),
+        ),
+        (
+            "etcd_mvcc_hash_rev_duration_seconds",
+            "Duration of checksums of the keys.",
+            measured.hashes.counts(),
+        ),
+        (
+            "etcd_debugging_lease_ttl_total",
+            "TTL of granted leases in seconds.",
+            measured.lease_ttls.counts(),
+        ),
     ] {
         histogram(encoder, name, help, &durations)?;
     }
-    let ranges = [("true", measured.ranges_read.counts()), ("false", measured.ranges_refused.counts())];
+    let ranges = [
+        ("true", measured.ranges_read.counts()),
+        ("false", measured.ranges_refused.counts()),
+    ];
     let rows = ranges.map(|(success, durations)| ([("success", success.to_owned())], durations));
-    let described = ("etcd_server_range_duration_seconds", "Duration of range reads.", MetricType::Histogram);
-    family(encoder, described, rows, |durations, metric| spread(&durations, metric))
+    let described = (
+        "etcd_server_range_duration_seconds",
+        "Duration of range reads.",
+        MetricType::Histogram,
+    );
+    family(encoder, described, rows, |durations, metric| {
+        spread(&durations, metric)
+    })
 }

@@ -1,8 +1,8 @@
-//! The metrics page. Metrics that etcd has too have the same names, so that its dashboards and alerts work unchanged.
-//! All others begin with `quorate_`.
+//! The metrics page. Metrics that etcd has too have the same names, so that its dashboards and
+//! alerts work unchanged. All others begin with `quorate_`.
 //!
-//! This module has the registry. Requests are counted as they happen. Metrics of the member and the process are read
-//! when the page is requested.
+//! This module has the registry. Requests are counted as they happen. Metrics of the member and the
+//! process are read when the page is requested.
 
 mod about;
 mod client_versions;
@@ -53,31 +53,61 @@ impl Metrics {
     pub(crate) fn new(handle: Handle, audit: Option<&Audit>) -> Self {
         let mut metrics = Self::without_member(handle.traffic());
         if let Some(audit) = audit {
-            metrics.registry.register("quorate_audit_lost_lines", "Lost lines of the audit log", audit.lost());
+            metrics.registry.register(
+                "quorate_audit_lost_lines",
+                "Lost lines of the audit log",
+                audit.lost(),
+            );
         }
-        metrics.registry.register_collector(Box::new(MemberCollector(handle.clone())));
-        metrics.registry.register_collector(Box::new(CoordinationCollector(handle.clone())));
-        metrics.registry.register_collector(Box::new(RaftCollector(handle)));
+        metrics
+            .registry
+            .register_collector(Box::new(MemberCollector(handle.clone())));
+        metrics
+            .registry
+            .register_collector(Box::new(CoordinationCollector(handle.clone())));
+        metrics
+            .registry
+            .register_collector(Box::new(RaftCollector(handle)));
         metrics
     }
 
     /// All metrics except those of the member. `served` counts requests of all kinds.
     pub(crate) fn without_member(served: &Arc<node::Traffic>) -> Self {
         let mut registry = Registry::default();
-        let (calls, client_versions) = (Calls::new(served), ClientVersions::default());
+        let calls = Calls::new(served);
+        let client_versions = ClientVersions::default();
         registry.register_collector(Box::new(calls.clone()));
         registry.register_collector(Box::new(client_versions.clone()));
-        let (requests, traffic) = (Requests::new(served), Traffic::default());
+        let requests = Requests::new(served);
+        let traffic = Traffic::default();
         requests.register(&mut registry);
         traffic.register(&mut registry);
         // Gauges, because etcd's names of these counters lack the suffix that the format requires.
-        let (health_success, health_failures) = (Gauge::default(), Gauge::default());
-        registry.register("etcd_server_health_success", "Health checks that succeeded", health_success.clone());
-        registry.register("etcd_server_health_failures", "Health checks that failed", health_failures.clone());
+        let health_success = Gauge::default();
+        let health_failures = Gauge::default();
+        registry.register(
+            "etcd_server_health_success",
+            "Health checks that succeeded",
+            health_success.clone(),
+        );
+        registry.register(
+            "etcd_server_health_failures",
+            "Health checks that failed",
+            health_failures.clone(),
+        );
         registry.register_collector(Box::new(VersionCollector));
         registry.register_collector(Box::new(ProcessCollector));
         let pages = Default::default();
-        Self { registry, calls, client_versions, requests, traffic, health_success, health_failures, pages }
+        Self {
+            registry,
+            calls,
+            client_versions,
+            requests,
+            traffic,
+            health_success,
+            health_failures,
+            pages,
+        }
     }
 
     /// Counts the outcome of a health check.
@@ -88,8 +118,8 @@ impl Metrics {
         };
     }
 
-    /// Renders the page, once for all requests that have arrived by then: anyone may ask for it, and a flood of requests
-    /// must not delay other clients.
+    /// Renders the page, once for all requests that have arrived by then: anyone may ask for it,
+    /// and a flood of requests must not delay other clients.
     pub(crate) async fn page(&self, format: Format) -> Bytes {
         let arrived = Instant::now();
         // The other requests that have arrived get here first.
@@ -98,7 +128,8 @@ impl Metrics {
         if let Some((_, page)) = last.filter(|(begun, _)| *begun > arrived) {
             return page;
         }
-        let (begun, mut text) = (Instant::now(), String::new());
+        let begun = Instant::now();
+        let mut text = String::new();
         text::encode(&mut text, &self.registry).expect("a string takes everything");
         let page = Bytes::from(format.write(text));
         *self.pages[format as usize].lock() = Some((begun, page.clone()));
@@ -137,10 +168,16 @@ mod tests {
     async fn requests_that_arrive_together_share_a_page() {
         let renderings = Arc::default();
         let mut metrics = Metrics::without_member(&Arc::default());
-        metrics.registry.register_collector(Box::new(Renderings(Arc::clone(&renderings))));
+        metrics
+            .registry
+            .register_collector(Box::new(Renderings(Arc::clone(&renderings))));
         for round in 1..=3 {
             join_all((0..1000).map(|_| metrics.page(Format::Text))).await;
-            assert_eq!(renderings.load(Ordering::Relaxed), round, "a later request gets a page of its own time");
+            assert_eq!(
+                renderings.load(Ordering::Relaxed),
+                round,
+                "a later request gets a page of its own time"
+            );
         }
     }
 }

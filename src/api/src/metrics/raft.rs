@@ -17,12 +17,17 @@ impl Collector for RaftCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let encoder = &mut encoder;
         let measured = self.0.raft_metrics();
-        let (name, help) = ("etcd_disk_backend_commit_duration_seconds", "Duration of flushes of the state.");
+        let name = "etcd_disk_backend_commit_duration_seconds";
+        let help = "Duration of flushes of the state.";
         histogram(encoder, name, help, &measured.flushes)?;
         // Entries are applied in groups, so a single operation has no duration.
-        let labels = [("version", "v3"), ("op", "Group"), ("success", "true")].map(|(name, is)| (name, is.to_owned()));
-        let described =
-            ("etcd_server_apply_duration_seconds", "Duration of applying log entries.", MetricType::Histogram);
+        let labels = [("version", "v3"), ("op", "Group"), ("success", "true")]
+            .map(|(name, is)| (name, is.to_owned()));
+        let described = (
+            "etcd_server_apply_duration_seconds",
+            "Duration of applying log entries.",
+            MetricType::Histogram,
+        );
         family(encoder, described, [(labels, &measured.applies)], spread)?;
         counter(
             encoder,
@@ -30,52 +35,131 @@ impl Collector for RaftCollector {
             "Groups of log entries that took more than 100 ms to apply.",
             measured.slow_applies,
         )?;
-        // A gauge, because etcd's name lacks the suffix `total` that the format requires of a counter.
-        gauge(encoder, "etcd_server_learner_promote_successes", "Learners promoted.", signed(measured.promotions))?;
-        let is_receiving = measured.peers.iter().any(|peer| peer.snapshots_received.under_way > 0);
-        let (name, help) =
-            ("etcd_server_snapshot_apply_in_progress_total", "Whether the member is receiving a snapshot.");
+        // A gauge, because etcd's name lacks the suffix `total` that the format requires of a
+        // counter.
+        gauge(
+            encoder,
+            "etcd_server_learner_promote_successes",
+            "Learners promoted.",
+            signed(measured.promotions),
+        )?;
+        let is_receiving = measured
+            .peers
+            .iter()
+            .any(|peer| peer.snapshots_received.under_way > 0);
+        let name = "etcd_server_snapshot_apply_in_progress_total";
+        let help = "Whether the member is receiving a snapshot.";
         gauge(encoder, name, help, i64::from(is_receiving))?;
-        let failed = measured.peers.iter().map(|peer| peer.heartbeats_failed).sum::<u64>();
-        counter(encoder, "etcd_server_heartbeat_send_failures", "Failed heartbeats.", failed)?;
+        let failed = measured
+            .peers
+            .iter()
+            .map(|peer| peer.heartbeats_failed)
+            .sum::<u64>();
+        counter(
+            encoder,
+            "etcd_server_heartbeat_send_failures",
+            "Failed heartbeats.",
+            failed,
+        )?;
         let local = format!("{:x}", self.0.header().member_id.get());
         encode_known(encoder, &self.0, &local)?;
         encode_traffic(encoder, &measured.peers)?;
-        encode_snapshots(encoder, "send", "To", &measured.peers, |peer| &peer.snapshots_sent)?;
-        encode_snapshots(encoder, "receive", "From", &measured.peers, |peer| &peer.snapshots_received)
+        encode_snapshots(encoder, "send", "To", &measured.peers, |peer| {
+            &peer.snapshots_sent
+        })?;
+        encode_snapshots(encoder, "receive", "From", &measured.peers, |peer| {
+            &peer.snapshots_received
+        })
     }
 }
 
 /// Encodes the members, and which of them answer the leader. Only the leader has that information.
-fn encode_known(encoder: &mut DescriptorEncoder<'_>, handle: &Handle, local: &str) -> Result<(), fmt::Error> {
-    let members = handle.cluster().members().into_iter().map(|member| format!("{:x}", member.id.get()));
+fn encode_known(
+    encoder: &mut DescriptorEncoder<'_>,
+    handle: &Handle,
+    local: &str,
+) -> Result<(), fmt::Error> {
+    let members = handle
+        .cluster()
+        .members()
+        .into_iter()
+        .map(|member| format!("{:x}", member.id.get()));
     let others: Vec<String> = members.filter(|member| member != local).collect();
     let labels = |remote: &String| [("Local", local.to_owned()), ("Remote", remote.clone())];
     let rows = others.iter().map(|remote| (labels(remote), 1));
-    family(encoder, ("etcd_network_known_peers", "Other members.", MetricType::Gauge), rows, level)?;
-    let Some(answering) = handle.cluster().answering() else { return Ok(()) };
-    let answering: Vec<String> = answering.iter().map(|member| format!("{:x}", member.get())).collect();
-    let rows = others.iter().map(|remote| (labels(remote), u64::from(answering.contains(remote))));
-    family(encoder, ("etcd_network_active_peers", "Members that answer this leader.", MetricType::Gauge), rows, level)
+    family(
+        encoder,
+        (
+            "etcd_network_known_peers",
+            "Other members.",
+            MetricType::Gauge,
+        ),
+        rows,
+        level,
+    )?;
+    let Some(answering) = handle.cluster().answering() else {
+        return Ok(());
+    };
+    let answering: Vec<String> = answering
+        .iter()
+        .map(|member| format!("{:x}", member.get()))
+        .collect();
+    let rows = others
+        .iter()
+        .map(|remote| (labels(remote), u64::from(answering.contains(remote))));
+    family(
+        encoder,
+        (
+            "etcd_network_active_peers",
+            "Members that answer this leader.",
+            MetricType::Gauge,
+        ),
+        rows,
+        level,
+    )
 }
 
-fn encode_traffic(encoder: &mut DescriptorEncoder<'_>, peers: &[PeerMetrics]) -> Result<(), fmt::Error> {
+fn encode_traffic(
+    encoder: &mut DescriptorEncoder<'_>,
+    peers: &[PeerMetrics],
+) -> Result<(), fmt::Error> {
     type Pick = fn(&PeerMetrics) -> u64;
     let counters: [(&str, &str, &'static str, Pick); 4] = [
-        ("etcd_network_peer_sent_bytes", "Bytes sent to other members.", "To", |peer| peer.sent_bytes),
-        ("etcd_network_peer_received_bytes", "Bytes received from other members.", "From", |peer| peer.received_bytes),
-        ("etcd_network_peer_sent_failures", "Failed calls to other members.", "To", |peer| peer.sent_failures),
-        ("etcd_network_peer_received_failures", "Failed calls from other members.", "From", |peer| {
-            peer.received_failures
-        }),
+        (
+            "etcd_network_peer_sent_bytes",
+            "Bytes sent to other members.",
+            "To",
+            |peer| peer.sent_bytes,
+        ),
+        (
+            "etcd_network_peer_received_bytes",
+            "Bytes received from other members.",
+            "From",
+            |peer| peer.received_bytes,
+        ),
+        (
+            "etcd_network_peer_sent_failures",
+            "Failed calls to other members.",
+            "To",
+            |peer| peer.sent_failures,
+        ),
+        (
+            "etcd_network_peer_received_failures",
+            "Failed calls from other members.",
+            "From",
+            |peer| peer.received_failures,
+        ),
     ];
     for (name, help, label, pick) in counters {
         let rows = peers.iter().map(|peer| (of(label, peer), pick(peer)));
         family(encoder, (name, help, MetricType::Counter), rows, growing)?;
     }
     let rows = peers.iter().map(|peer| (of("To", peer), &peer.round_trips));
-    let described =
-        ("etcd_network_peer_round_trip_time_seconds", "Round-trip time of heartbeats.", MetricType::Histogram);
+    let described = (
+        "etcd_network_peer_round_trip_time_seconds",
+        "Round-trip time of heartbeats.",
+        MetricType::Histogram,
+    );
     family(encoder, described, rows, spread)
 }
 
@@ -88,18 +172,48 @@ fn encode_snapshots(
 ) -> Result<(), fmt::Error> {
     type Number = fn(&TransferMetrics) -> u64;
     let numbers: [(&str, &str, Number); 3] = [
-        ("success", "Successful transfers of snapshots.", |transfers| transfers.succeeded),
-        ("failures", "Failed transfers of snapshots.", |transfers| transfers.failed),
-        ("inflights_total", "Transfers of snapshots in progress.", |transfers| transfers.under_way),
+        (
+            "success",
+            "Successful transfers of snapshots.",
+            |transfers| transfers.succeeded,
+        ),
+        ("failures", "Failed transfers of snapshots.", |transfers| {
+            transfers.failed
+        }),
+        (
+            "inflights_total",
+            "Transfers of snapshots in progress.",
+            |transfers| transfers.under_way,
+        ),
     ];
     for (suffix, help, number) in numbers {
-        let rows = peers.iter().map(|peer| (of(label, peer), number(pick(peer))));
+        let rows = peers
+            .iter()
+            .map(|peer| (of(label, peer), number(pick(peer))));
         // Gauges, because etcd's names lack the suffix that the format requires of counters.
-        family(encoder, (&format!("etcd_network_snapshot_{way}_{suffix}"), help, MetricType::Gauge), rows, level)?;
+        family(
+            encoder,
+            (
+                &format!("etcd_network_snapshot_{way}_{suffix}"),
+                help,
+                MetricType::Gauge,
+            ),
+            rows,
+            level,
+        )?;
     }
     let rows = peers.iter().map(|peer| (of(label, peer), &pick(peer).took));
     let name = format!("etcd_network_snapshot_{way}_total_duration_seconds");
-    family(encoder, (&name, "Duration of snapshot transfers.", MetricType::Histogram), rows, spread)
+    family(
+        encoder,
+        (
+            &name,
+            "Duration of snapshot transfers.",
+            MetricType::Histogram,
+        ),
+        rows,
+        spread,
+    )
 }
 
 fn of(label: &'static str, peer: &PeerMetrics) -> [(&'static str, String); 1] {

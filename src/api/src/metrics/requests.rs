@@ -1,8 +1,8 @@
 //! Metrics of the REST API: requests by status, their durations, and open streams.
 //!
-//! An operation is a method and a route, such as `/v1/locks/{name}`, without the namespace. No name that a client has
-//! chosen becomes a label. Durations cover only the work of this member: time spent waiting for other clients, or for
-//! the request's body, does not count.
+//! An operation is a method and a route, such as `/v1/locks/{name}`, without the namespace. No name
+//! that a client has chosen becomes a label. Durations cover only the work of this member: time
+//! spent waiting for other clients, or for the request's body, does not count.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -49,14 +49,23 @@ impl Requests {
         let took = Family::<Labels<2>, Histogram>::new_with_constructor(|| {
             Histogram::new(BOUNDS_MS.map(|bound| Duration::from_millis(bound).as_secs_f64()))
         });
-        Self { ended: Family::default(), took, streams: Family::default(), traffic: Arc::clone(traffic) }
+        Self {
+            ended: Family::default(),
+            took,
+            streams: Family::default(),
+            traffic: Arc::clone(traffic),
+        }
     }
 
     pub(crate) fn register(&self, registry: &mut Registry) {
         let help = "Requests to /v1 by status and problem";
         registry.register("quorate_rest_requests", help, self.ended.clone());
         let help = "Duration of the member's work for requests to /v1, without waiting";
-        registry.register("quorate_rest_request_duration_seconds", help, self.took.clone());
+        registry.register(
+            "quorate_rest_request_duration_seconds",
+            help,
+            self.took.clone(),
+        );
         let help = "Open event streams below /v1";
         registry.register("quorate_rest_streams", help, self.streams.clone());
     }
@@ -64,8 +73,16 @@ impl Requests {
     /// Records a request to `route`.
     #[must_use]
     pub fn begin(&self, method: &Method, route: String) -> RequestRecord<'_> {
-        let (method, status) = (method_of(method), CANCELED.into());
-        RequestRecord { requests: self, method, route, begun: Instant::now(), status, problem: "" }
+        let method = method_of(method);
+        let status = CANCELED.into();
+        RequestRecord {
+            requests: self,
+            method,
+            route,
+            begun: Instant::now(),
+            status,
+            problem: "",
+        }
     }
 }
 
@@ -96,10 +113,14 @@ impl RequestRecord<'_> {
         (self.status, self.problem) = (status.as_str().to_owned().into(), problem);
     }
 
-    /// Records that the answer is a stream, which counts as open until the returned value is dropped.
+    /// Records that the answer is a stream, which counts as open until the returned value is
+    /// dropped.
     #[must_use]
     pub fn open_stream(&self) -> OpenStream {
-        let streams = self.requests.streams.get_or_create_owned(&[("route", self.route.clone().into())]);
+        let streams = self
+            .requests
+            .streams
+            .get_or_create_owned(&[("route", self.route.clone().into())]);
         streams.inc();
         OpenStream(streams)
     }
@@ -108,17 +129,29 @@ impl RequestRecord<'_> {
 impl Drop for RequestRecord<'_> {
     fn drop(&mut self) {
         let took = self.begun.elapsed().saturating_sub(waited());
-        self.requests.traffic.count(Some(took), self.status.starts_with('5') || self.status == "429");
+        self.requests.traffic.count(
+            Some(took),
+            self.status.starts_with('5') || self.status == "429",
+        );
         let method: Label = ("method", self.method.into());
         let route: Label = ("route", std::mem::take(&mut self.route).into());
-        self.requests.took.get_or_create(&[method.clone(), route.clone()]).observe(took.as_secs_f64());
+        self.requests
+            .took
+            .get_or_create(&[method.clone(), route.clone()])
+            .observe(took.as_secs_f64());
         let code: Label = ("code", std::mem::take(&mut self.status));
-        self.requests.ended.get_or_create(&[method, route, code, ("problem", self.problem.into())]).inc();
+        self.requests
+            .ended
+            .get_or_create(&[method, route, code, ("problem", self.problem.into())])
+            .inc();
     }
 }
 
 fn method_of(method: &Method) -> &'static str {
-    METHODS.into_iter().find(|known| *known == method.as_str()).unwrap_or(OTHER)
+    METHODS
+        .into_iter()
+        .find(|known| *known == method.as_str())
+        .unwrap_or(OTHER)
 }
 
 #[cfg(test)]

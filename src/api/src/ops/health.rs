@@ -20,7 +20,10 @@ struct Question {
 
 impl Question {
     fn parse(query: Option<String>) -> Self {
-        let mut question = Self { consistency: Consistency::Linearizable, excluded: Vec::new() };
+        let mut question = Self {
+            consistency: Consistency::Linearizable,
+            excluded: Vec::new(),
+        };
         for pair in query.unwrap_or_default().split('&') {
             match pair.split_once('=').unwrap_or((pair, "")) {
                 ("serializable", "true") => question.consistency = Consistency::Serializable,
@@ -40,17 +43,28 @@ struct Health {
 }
 
 /// Answers whether the member is healthy, with the reason if it is not.
-pub(crate) async fn health<M: Member>(_: GetOnly, State(ops): State<Ops<M>>, RawQuery(query): RawQuery) -> Response {
+pub(crate) async fn health<M: Member>(
+    _: GetOnly,
+    State(ops): State<Ops<M>>,
+    RawQuery(query): RawQuery,
+) -> Response {
     let trouble = trouble(&ops.member, &Question::parse(query)).await;
     match trouble {
         None => {
             ops.metrics.health_checked(HealthOutcome::Healthy);
-            body(&Health { health: "true", reason: String::new() }).into_response()
+            body(&Health {
+                health: "true",
+                reason: String::new(),
+            })
+            .into_response()
         }
         Some(reason) => {
             ops.metrics.health_checked(HealthOutcome::Unhealthy);
             tracing::warn!(reason, "health check failed");
-            let body = body(&Health { health: "false", reason });
+            let body = body(&Health {
+                health: "false",
+                reason,
+            });
             (StatusCode::SERVICE_UNAVAILABLE, format!("{body}\n")).into_response()
         }
     }
@@ -66,7 +80,11 @@ async fn trouble(member: &impl Member, question: &Question) -> Option<String> {
         Err(error) => return Some(format!("ALARM ERROR:{error}")),
     };
     let is_told = |alarm: &&Alarm| {
-        alarm.kind.is_refusal() && question.excluded.iter().all(|name| *name != alarm.kind.to_string())
+        alarm.kind.is_refusal()
+            && question
+                .excluded
+                .iter()
+                .all(|name| *name != alarm.kind.to_string())
     };
     if let Some(alarm) = alarms.iter().find(is_told) {
         return Some(format!("ALARM {}", alarm.kind));
@@ -74,5 +92,9 @@ async fn trouble(member: &impl Member, question: &Question) -> Option<String> {
     if question.consistency == Consistency::Linearizable && !member.has_leader() {
         return Some("RAFT NO LEADER".to_owned());
     }
-    member.try_read(question.consistency).await.err().map(|error| format!("RANGE ERROR:{error}"))
+    member
+        .try_read(question.consistency)
+        .await
+        .err()
+        .map(|error| format!("RANGE ERROR:{error}"))
 }

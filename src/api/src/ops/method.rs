@@ -18,6 +18,10 @@ impl<S: Sync> FromRequestParts<S> for GetOnly {
             return Ok(Self);
         }
         let headers = [(ALLOW, "GET"), (CONTENT_TYPE, "text/plain; charset=utf-8")];
-        Err((StatusCode::METHOD_NOT_ALLOWED, headers, "Method Not Allowed\n"))
+        Err((
+            StatusCode::METHOD_NOT_ALLOWED,
+            headers,
+            "Method Not Allowed\n",
+        ))
     }
 }

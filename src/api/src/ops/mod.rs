@@ -1,5 +1,5 @@
-//! Routes for operators and their tools over plain HTTP: health, version, metrics. Paths, bodies and status codes are
-//! etcd's.
+//! Routes for operators and their tools over plain HTTP: health, version, metrics. Paths, bodies
+//! and status codes are etcd's.
 
 mod health;
 mod method;
@@ -51,10 +51,15 @@ impl Member for Handle {
         self.status().leader.is_some()
     }
 
-    /// With an even number of voters, a spare is about to become a voter. An operator who restarts members one by one
-    /// has to wait for that.
+    /// With an even number of voters, a spare is about to become a voter. An operator who restarts
+    /// members one by one has to wait for that.
     fn has_place(&self) -> bool {
-        let voters = self.cluster().members().iter().filter(|member| member.votes).count();
+        let voters = self
+            .cluster()
+            .members()
+            .iter()
+            .filter(|member| member.votes)
+            .count();
         self.cluster().has_vote() || !self.cluster().is_learner() && !voters.is_multiple_of(2)
     }
 
@@ -64,7 +69,10 @@ impl Member for Handle {
 
     async fn try_read(&self, consistency: Consistency) -> Result<(), Error> {
         let key = KeyRange::Single(bytes::Bytes::from_static(b"health"));
-        let read = RangeRequest { serializable: consistency == Consistency::Serializable, ..RangeRequest::new(key) };
+        let read = RangeRequest {
+            serializable: consistency == Consistency::Serializable,
+            ..RangeRequest::new(key)
+        };
         self.range(&Identity::cluster(), read).await.map(drop)
     }
 }
@@ -89,11 +97,13 @@ pub(crate) fn router<M: Member>(member: M, metrics: Arc<Metrics>) -> Router {
         .with_state(Ops { member, metrics })
 }
 
-/// Whether a request asks for the health of the member. Such a request has an answer even when its address has reached
-/// its limits. An orchestrator can share the address with a client that reads no answers, and would otherwise end a
-/// healthy member.
+/// Whether a request asks for the health of the member. Such a request has an answer even when its
+/// address has reached its limits. An orchestrator can share the address with a client that reads
+/// no answers, and would otherwise end a healthy member.
 pub(crate) fn is_probe(path: &str) -> bool {
-    ["/health", "/livez", "/readyz"].iter().any(|probe| path.starts_with(probe))
+    ["/health", "/livez", "/readyz"]
+        .iter()
+        .any(|probe| path.starts_with(probe))
 }
 
 async fn versions(_: GetOnly) -> impl IntoResponse {
@@ -106,7 +116,14 @@ async fn versions(_: GetOnly) -> impl IntoResponse {
     ([(CONTENT_TYPE, "application/json")], body)
 }
 
-async fn metrics_page<M: Member>(_: GetOnly, State(ops): State<Ops<M>>, headers: HeaderMap) -> impl IntoResponse {
+async fn metrics_page<M: Member>(
+    _: GetOnly,
+    State(ops): State<Ops<M>>,
+    headers: HeaderMap,
+) -> impl IntoResponse {
     let format = Format::accepted(&headers);
-    ([(CONTENT_TYPE, format.content_type()), (VARY, "accept")], ops.metrics.page(format).await)
+    (
+        [(CONTENT_TYPE, format.content_type()), (VARY, "accept")],
+        ops.metrics.page(format).await,
+    )
 }

@@ -1,7 +1,7 @@
 //! `/livez` and `/readyz`: named checks for an orchestrator, together or one at a time.
 //!
-//! A member is live if it can read its own state; otherwise a restart may help. It is ready if it can also reach
-//! agreement with the cluster.
+//! A member is live if it can read its own state; otherwise a restart may help. It is ready if it
+//! can also reach agreement with the cluster.
 
 use axum::extract::{Path, RawQuery, State};
 use axum::http::header::CONTENT_TYPE;
@@ -27,7 +27,12 @@ enum Check {
 }
 
 const LIVE: [Check; 1] = [Check::SerializableRead];
-const READY: [Check; 4] = [Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];
+const READY: [Check; 4] = [
+    Check::DataCorruption,
+    Check::SerializableRead,
+    Check::LinearizableRead,
+    Check::NonLearner,
+];
 
 impl Check {
     const fn name(self) -> &'static str {
@@ -42,19 +47,30 @@ impl Check {
     async fn run(self, member: &impl Member) -> Result<(), String> {
         let consistency = match self {
             Self::DataCorruption => return no_corruption(member),
-            Self::NonLearner if !member.has_place() => return Err("the member has no vote".to_owned()),
+            Self::NonLearner if !member.has_place() => {
+                return Err("the member has no vote".to_owned());
+            }
             Self::NonLearner => return Ok(()),
             Self::SerializableRead => Consistency::Serializable,
             Self::LinearizableRead => Consistency::Linearizable,
         };
-        member.try_read(consistency).await.map_err(|error| format!("RANGE ERROR: {error}"))
+        member
+            .try_read(consistency)
+            .await
+            .map_err(|error| format!("RANGE ERROR: {error}"))
     }
 }
 
 fn no_corruption(member: &impl Member) -> Result<(), String> {
-    let alarms = member.alarms().map_err(|error| format!("ALARM ERROR: {error}"))?;
+    let alarms = member
+        .alarms()
+        .map_err(|error| format!("ALARM ERROR: {error}"))?;
     let is_corrupt = alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt);
-    if is_corrupt { Err("alarm activated: CORRUPT".to_owned()) } else { Ok(()) }
+    if is_corrupt {
+        Err("alarm activated: CORRUPT".to_owned())
+    } else {
+        Ok(())
+    }
 }
 
 /// The name of a single check, if the path has one, and the query.
@@ -70,8 +86,13 @@ pub(crate) async fn readyz<M: Member>(question: Question, State(ops): State<Ops<
 
 const PLAIN: [(HeaderName, &str); 1] = [(CONTENT_TYPE, "text/plain; charset=utf-8")];
 
-/// Runs `checks` in order, or only the requested one. The answer always has the failed checks, and the successful ones on request.
-async fn answer(member: &impl Member, checks: &[Check], (_, only, RawQuery(query)): Question) -> Response {
+/// Runs `checks` in order, or only the requested one. The answer always has the failed checks, and
+/// the successful ones on request.
+async fn answer(
+    member: &impl Member,
+    checks: &[Check],
+    (_, only, RawQuery(query)): Question,
+) -> Response {
     let parameters = Parameters::parse(query);
     let mut checks: Vec<Check> = checks.to_vec();
     if let Some(Path(name)) = only {
@@ -82,7 +103,10 @@ async fn answer(member: &impl Member, checks: &[Check], (_, only, RawQuery(query
     }
     let mut report = String::new();
     let mut failed = false;
-    for check in checks.iter().filter(|check| !parameters.excluded.iter().any(|name| name == check.name())) {
+    for check in checks
+        .iter()
+        .filter(|check| !parameters.excluded.iter().any(|name| name == check.name()))
+    {
         match check.run(member).await {
             Ok(()) => report.push_str(&format!("[+]{} ok\n", check.name())),
             Err(error) => {
@@ -102,8 +126,8 @@ async fn answer(member: &impl Member, checks: &[Check], (_, only, RawQuery(query
     (PLAIN, report).into_response()
 }
 
-/// The parameters of a request. Excluding an unknown check has no effect, so that one probe works with several
-/// versions.
+/// The parameters of a request. Excluding an unknown check has no effect, so that one probe works
+/// with several versions.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Parameters {
     is_verbose: bool,

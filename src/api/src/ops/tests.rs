@@ -22,15 +22,41 @@ struct Fake {
     alarm: Option<AlarmKind>,
 }
 
-const WELL: Fake = Fake { has_leader: true, can_read: true, can_agree: true, has_place: true, alarm: None };
-const CUT_OFF: Fake = Fake { has_leader: false, can_agree: false, ..WELL };
-const SLOW: Fake = Fake { can_agree: false, ..WELL };
-const BROKEN: Fake = Fake { can_read: false, can_agree: false, ..WELL };
+const WELL: Fake = Fake {
+    has_leader: true,
+    can_read: true,
+    can_agree: true,
+    has_place: true,
+    alarm: None,
+};
+const CUT_OFF: Fake = Fake {
+    has_leader: false,
+    can_agree: false,
+    ..WELL
+};
+const SLOW: Fake = Fake {
+    can_agree: false,
+    ..WELL
+};
+const BROKEN: Fake = Fake {
+    can_read: false,
+    can_agree: false,
+    ..WELL
+};
 
-const FULL: Fake = Fake { alarm: Some(AlarmKind::NoSpace), ..WELL };
-const CORRUPT: Fake = Fake { alarm: Some(AlarmKind::Corrupt), ..WELL };
+const FULL: Fake = Fake {
+    alarm: Some(AlarmKind::NoSpace),
+    ..WELL
+};
+const CORRUPT: Fake = Fake {
+    alarm: Some(AlarmKind::Corrupt),
+    ..WELL
+};
 
-const LEARNER: Fake = Fake { has_place: false, ..WELL };
+const LEARNER: Fake = Fake {
+    has_place: false,
+    ..WELL
+};
 
 impl Member for Fake {
     fn has_leader(&self) -> bool {
@@ -42,7 +68,11 @@ impl Member for Fake {
     }
 
     fn alarms(&self) -> Result<Vec<Alarm>, Error> {
-        let raised = |kind| Alarm { kind, member: MemberId::new(1), cause: AlarmCause::Request };
+        let raised = |kind| Alarm {
+            kind,
+            member: MemberId::new(1),
+            cause: AlarmCause::Request,
+        };
         Ok(self.alarm.map(raised).into_iter().collect())
     }
 
@@ -51,19 +81,45 @@ impl Member for Fake {
             Consistency::Serializable => self.can_read,
             Consistency::Linearizable => self.can_agree,
         };
-        if works { Ok(()) } else { Err(Unavailable::Timeout.into()) }
+        if works {
+            Ok(())
+        } else {
+            Err(Unavailable::Timeout.into())
+        }
     }
 }
 
 /// Status, `Allow`, content type and body of the answer.
 async fn ask(member: Fake, method: &str, uri: &str) -> (StatusCode, String, String, String) {
-    let request = Request::builder().method(method).uri(uri).body(Body::empty()).expect("a request");
+    let request = Request::builder()
+        .method(method)
+        .uri(uri)
+        .body(Body::empty())
+        .expect("a request");
     let router = router(member, Arc::new(Metrics::without_member(&Arc::default())));
     let response = router.oneshot(request).await.expect("routes do not fail");
-    let header = |name| response.headers().get(name).map_or("", |value| value.to_str().expect("text")).to_owned();
-    let (status, allow, content_type) = (response.status(), header("allow"), header("content-type"));
-    let body = response.into_body().collect().await.expect("a body").to_bytes();
-    (status, allow, content_type, String::from_utf8(body.into()).expect("text"))
+    let header = |name| {
+        response
+            .headers()
+            .get(name)
+            .map_or("", |value| value.to_str().expect("text"))
+            .to_owned()
+    };
+    let status = response.status();
+    let allow = header("allow");
+    let content_type = header("content-type");
+    let body = response
+        .into_body()
+        .collect()
+        .await
+        .expect("a body")
+        .to_bytes();
+    (
+        status,
+        allow,
+        content_type,
+        String::from_utf8(body.into()).expect("text"),
+    )
 }
 
 async fn get(member: Fake, uri: &str) -> (u16, String) {
@@ -74,9 +130,18 @@ async fn get(member: Fake, uri: &str) -> (u16, String) {
 #[tokio::test]
 async fn health_is_one_word_and_a_reason() {
     let well = (200, r#"{"health":"true","reason":""}"#.to_owned());
-    let no_leader = (503, "{\"health\":\"false\",\"reason\":\"RAFT NO LEADER\"}\n".to_owned());
-    let alarm = |kind| (503, format!("{{\"health\":\"false\",\"reason\":\"ALARM {kind}\"}}\n"));
-    let (full, corrupt) = (alarm("NOSPACE"), alarm("CORRUPT"));
+    let no_leader = (
+        503,
+        "{\"health\":\"false\",\"reason\":\"RAFT NO LEADER\"}\n".to_owned(),
+    );
+    let alarm = |kind| {
+        (
+            503,
+            format!("{{\"health\":\"false\",\"reason\":\"ALARM {kind}\"}}\n"),
+        )
+    };
+    let full = alarm("NOSPACE");
+    let corrupt = alarm("CORRUPT");
     let error = "{\"health\":\"false\",\"reason\":\"RANGE ERROR:etcdserver: request timed out\"}\n";
     let unreadable = (503, error.to_owned());
     for (member, uri, expected) in [
@@ -85,7 +150,11 @@ async fn health_is_one_word_and_a_reason() {
         (FULL, "/health", &full),
         (FULL, "/health?exclude=CORRUPT", &full),
         (FULL, "/health?exclude=NOSPACE", &well),
-        (CORRUPT, "/health?serializable=true&exclude=NOSPACE", &corrupt),
+        (
+            CORRUPT,
+            "/health?serializable=true&exclude=NOSPACE",
+            &corrupt,
+        ),
         (CUT_OFF, "/health", &no_leader),
         (CUT_OFF, "/health?serializable=false", &no_leader),
         (CUT_OFF, "/health?serializable=true", &well),
@@ -103,7 +172,12 @@ async fn probes_say_ok_or_what_failed() {
     for (member, uri, status, body) in [
         (WELL, "/livez", 200, "ok\n"),
         (CUT_OFF, "/livez", 200, "ok\n"),
-        (BROKEN, "/livez", 503, "[-]serializable_read failed: RANGE ERROR: etcdserver: request timed out\n"),
+        (
+            BROKEN,
+            "/livez",
+            503,
+            "[-]serializable_read failed: RANGE ERROR: etcdserver: request timed out\n",
+        ),
         (WELL, "/livez?verbose", 200, "[+]serializable_read ok\nok\n"),
         (WELL, "/readyz", 200, "ok\n"),
         (CUT_OFF, "/readyz", 503, failed),
@@ -117,12 +191,32 @@ async fn probes_say_ok_or_what_failed() {
         ),
         (CUT_OFF, "/readyz/serializable_read", 200, "ok\n"),
         (FULL, "/readyz", 200, "ok\n"),
-        (CORRUPT, "/readyz/data_corruption", 503, "[-]data_corruption failed: alarm activated: CORRUPT\n"),
+        (
+            CORRUPT,
+            "/readyz/data_corruption",
+            503,
+            "[-]data_corruption failed: alarm activated: CORRUPT\n",
+        ),
         (CORRUPT, "/livez", 200, "ok\n"),
         (LEARNER, "/livez", 200, "ok\n"),
-        (LEARNER, "/readyz/non_learner", 503, "[-]non_learner failed: the member has no vote\n"),
-        (WELL, "/readyz/non_learner?verbose=true", 200, "[+]non_learner ok\nok\n"),
-        (WELL, "/livez/linearizable_read", 404, "404 page not found\n"),
+        (
+            LEARNER,
+            "/readyz/non_learner",
+            503,
+            "[-]non_learner failed: the member has no vote\n",
+        ),
+        (
+            WELL,
+            "/readyz/non_learner?verbose=true",
+            200,
+            "[+]non_learner ok\nok\n",
+        ),
+        (
+            WELL,
+            "/livez/linearizable_read",
+            404,
+            "404 page not found\n",
+        ),
     ] {
         assert_eq!(get(member, uri).await, (status, body.to_owned()), "{uri}");
     }
@@ -131,8 +225,14 @@ async fn probes_say_ok_or_what_failed() {
 #[tokio::test]
 async fn version_names_the_etcd_that_is_offered() {
     let (status, _, content_type, body) = ask(WELL, "GET", "/version").await;
-    assert_eq!((status, content_type.as_str()), (StatusCode::OK, "application/json"));
-    assert_eq!(body, r#"{"etcdserver":"3.6.14","etcdcluster":"3.6.0","storage":"3.6.0"}"#);
+    assert_eq!(
+        (status, content_type.as_str()),
+        (StatusCode::OK, "application/json")
+    );
+    assert_eq!(
+        body,
+        r#"{"etcdserver":"3.6.14","etcdcluster":"3.6.0","storage":"3.6.0"}"#
+    );
 }
 
 #[tokio::test]
@@ -140,11 +240,22 @@ async fn metrics_count_what_was_asked() {
     let metrics = Arc::new(Metrics::without_member(&Arc::default()));
     let router = router(WELL, metrics);
     for _ in 0..2 {
-        let request = Request::get("/health").body(Body::empty()).expect("a request");
+        let request = Request::get("/health")
+            .body(Body::empty())
+            .expect("a request");
         router.clone().oneshot(request).await.expect("an answer");
     }
-    let request = Request::get("/metrics").body(Body::empty()).expect("a request");
-    let page = router.oneshot(request).await.expect("an answer").into_body().collect().await.expect("a page");
+    let request = Request::get("/metrics")
+        .body(Body::empty())
+        .expect("a request");
+    let page = router
+        .oneshot(request)
+        .await
+        .expect("an answer")
+        .into_body()
+        .collect()
+        .await
+        .expect("a page");
     let page = String::from_utf8(page.to_bytes().into()).expect("text");
     for line in [
         "etcd_server_health_success 2",
@@ -155,15 +266,29 @@ async fn metrics_count_what_was_asked() {
     ] {
         assert!(page.lines().any(|other| other.starts_with(line)), "{line}");
     }
-    assert!(page.contains("# TYPE etcd_network_client_grpc_received_bytes_total counter\n"), "{page}");
+    assert!(
+        page.contains("# TYPE etcd_network_client_grpc_received_bytes_total counter\n"),
+        "{page}"
+    );
 }
 
 #[tokio::test]
 async fn only_get_is_allowed() {
-    for uri in ["/health", "/livez", "/livez/serializable_read", "/readyz", "/version", "/metrics"] {
+    for uri in [
+        "/health",
+        "/livez",
+        "/livez/serializable_read",
+        "/readyz",
+        "/version",
+        "/metrics",
+    ] {
         for method in ["HEAD", "POST", "PUT", "DELETE"] {
             let (status, allow, _, _) = ask(WELL, method, uri).await;
-            assert_eq!((status, allow.as_str()), (StatusCode::METHOD_NOT_ALLOWED, "GET"), "{method} {uri}");
+            assert_eq!(
+                (status, allow.as_str()),
+                (StatusCode::METHOD_NOT_ALLOWED, "GET"),
+                "{method} {uri}"
+            );
         }
     }
 }

@@ -19,7 +19,11 @@ use crate::support::{Member, PATIENCE, assert_refused, put};
 async fn audited(folder: &Path, scope: AuditScope) -> (Member, Audit, PathBuf) {
     let path = folder.join("audit.log");
     let audit = Audit::open(AuditPlace::File(path.clone()), scope).expect("a file");
-    let member = Box::pin(secured_with(Options { audit: Some(audit.clone()), ..Options::default() })).await;
+    let member = Box::pin(secured_with(Options {
+        audit: Some(audit.clone()),
+        ..Options::default()
+    }))
+    .await;
     (member, audit, path)
 }
 
@@ -27,15 +31,28 @@ async fn audited(folder: &Path, scope: AuditScope) -> (Member, Audit, PathBuf) {
 fn lines(audit: &Audit, path: &Path) -> (String, Vec<String>) {
     audit.close();
     let text = std::fs::read_to_string(path).expect("a log");
-    let lines = text.lines().skip_while(|line| !line.contains("Auth/Authenticate")).skip(1).map(|line| {
-        let mut line: serde_json::Value = serde_json::from_str(line).expect("JSON");
-        let fields = line.as_object_mut().expect("an object");
-        assert!(fields.remove("time").is_some_and(|time| time.as_str().is_some_and(|time| time.ends_with('Z'))));
-        let address = fields.remove("address").expect("the address of the client");
-        assert!(address.as_str().is_some_and(|address| address.starts_with("127.0.0.1:")), "{address}");
-        fields.remove("revision");
-        line.to_string()
-    });
+    let lines = text
+        .lines()
+        .skip_while(|line| !line.contains("Auth/Authenticate"))
+        .skip(1)
+        .map(|line| {
+            let mut line: serde_json::Value = serde_json::from_str(line).expect("JSON");
+            let fields = line.as_object_mut().expect("an object");
+            assert!(
+                fields
+                    .remove("time")
+                    .is_some_and(|time| time.as_str().is_some_and(|time| time.ends_with('Z')))
+            );
+            let address = fields.remove("address").expect("the address of the client");
+            assert!(
+                address
+                    .as_str()
+                    .is_some_and(|address| address.starts_with("127.0.0.1:")),
+                "{address}"
+            );
+            fields.remove("revision");
+            line.to_string()
+        });
     let lines = lines.collect();
     (text, lines)
 }
@@ -67,15 +84,30 @@ async fn who_changed_what_is_written_down_over_every_way_in() {
     let token = log_in(&member, "writer").await;
     let mut kv = KvClient::new(channel.clone());
 
-    kv.put(with(Some(&token), put("b", "value-1"))).await.expect("a put");
-    kv.range(with(Some(&token), get("b", ""))).await.expect("a read, which has no line");
+    kv.put(with(Some(&token), put("b", "value-1")))
+        .await
+        .expect("a put");
+    kv.range(with(Some(&token), get("b", "")))
+        .await
+        .expect("a read, which has no line");
     let refused = kv.put(with(Some(&token), put("z", "value-2"))).await;
-    assert_refused(refused, Code::PermissionDenied, "etcdserver: permission denied");
-    kv.range(with(None, get("b", ""))).await.expect_err("a denied read");
-    kv.range(with(Some("token-of-nobody"), get("b", ""))).await.expect_err("a denied read");
+    assert_refused(
+        refused,
+        Code::PermissionDenied,
+        "etcdserver: permission denied",
+    );
+    kv.range(with(None, get("b", "")))
+        .await
+        .expect_err("a denied read");
+    kv.range(with(Some("token-of-nobody"), get("b", "")))
+        .await
+        .expect_err("a denied read");
     let op = |op| pb::RequestOp { request: Some(op) };
     let txn = pb::TxnRequest {
-        success: vec![op(Op::RequestPut(put("c", "value-3"))), op(Op::RequestRange(get("b", "")))],
+        success: vec![
+            op(Op::RequestPut(put("c", "value-3"))),
+            op(Op::RequestRange(get("b", ""))),
+        ],
         failure: vec![op(Op::RequestDeleteRange(pb::DeleteRangeRequest {
             key: "d".into(),
             range_end: "e".into(),
@@ -83,11 +115,14 @@ async fn who_changed_what_is_written_down_over_every_way_in() {
         }))],
         ..Default::default()
     };
-    kv.txn(with(Some(&token), txn)).await.expect("a transaction");
+    kv.txn(with(Some(&token), txn))
+        .await
+        .expect("a transaction");
 
     let json = r#"{"key":"Yg==","value":"dmFsdWUtNA=="}"#;
     let head = format!("authorization: {token}\r\ncontent-length: {}", json.len());
-    let put = format!("POST /v3/kv/put HTTP/1.1\r\nhost: a\r\nconnection: close\r\n{head}\r\n\r\n{json}");
+    let put =
+        format!("POST /v3/kv/put HTTP/1.1\r\nhost: a\r\nconnection: close\r\n{head}\r\n\r\n{json}");
     assert!(member.http(&put).await.contains("revision"));
     for (method, path) in [
         ("PUT", "/v1/kv/a%2Fb?session="),
@@ -97,27 +132,60 @@ async fn who_changed_what_is_written_down_over_every_way_in() {
         ("GET", "/v1/sessions/7/events"),
     ] {
         let body = if method == "PUT" { "value-5" } else { "" };
-        let head = format!("authorization: Bearer {token}\r\ncontent-length: {}", body.len());
-        member.http(&format!("{method} {path} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n{head}\r\n\r\n{body}")).await;
+        let head = format!(
+            "authorization: Bearer {token}\r\ncontent-length: {}",
+            body.len()
+        );
+        member
+            .http(&format!(
+                "{method} {path} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n{head}\r\n\r\n{body}"
+            ))
+            .await;
     }
 
     let mut auth = AuthClient::new(channel.clone());
-    let login = pb::AuthenticateRequest { name: "root".to_owned(), password: "wrong-password".to_owned() };
-    auth.authenticate(login).await.expect_err("a wrong password");
+    let login = pb::AuthenticateRequest {
+        name: "root".to_owned(),
+        password: "wrong-password".to_owned(),
+    };
+    auth.authenticate(login)
+        .await
+        .expect_err("a wrong password");
     let root = log_in(&member, "root").await;
     let change = pb::AuthUserChangePasswordRequest {
         name: "reader".to_owned(),
         password: "new-password".to_owned(),
         ..Default::default()
     };
-    auth.user_change_password(with(Some(&root), change)).await.expect("another password");
+    auth.user_change_password(with(Some(&root), change))
+        .await
+        .expect("another password");
     let mut maintenance = MaintenanceClient::new(channel.clone());
-    maintenance.snapshot(with(Some(&root), pb::SnapshotRequest {})).await.expect("a backup");
-    let watched = pb::WatchCreateRequest { key: "z".into(), ..Default::default() };
-    let watched = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(watched)) };
+    maintenance
+        .snapshot(with(Some(&root), pb::SnapshotRequest {}))
+        .await
+        .expect("a backup");
+    let watched = pb::WatchCreateRequest {
+        key: "z".into(),
+        ..Default::default()
+    };
+    let watched = pb::WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(watched)),
+    };
     let requests = tokio_stream::iter([watched]);
-    let mut watch = WatchClient::new(channel).watch(with(Some(&token), requests)).await.expect("a stream").into_inner();
-    assert!(watch.message().await.expect("an answer").expect("an answer").canceled);
+    let mut watch = WatchClient::new(channel)
+        .watch(with(Some(&token), requests))
+        .await
+        .expect("a stream")
+        .into_inner();
+    assert!(
+        watch
+            .message()
+            .await
+            .expect("an answer")
+            .expect("an answer")
+            .canceled
+    );
 
     let (text, lines) = lines(&audit, &path);
     for (line, expected) in lines.iter().zip(EXPECTED) {
@@ -125,7 +193,9 @@ async fn who_changed_what_is_written_down_over_every_way_in() {
     }
     assert_eq!(lines.len(), EXPECTED.len(), "{text}");
     for secret in ["value-", "password", &token, &root, "token-of-nobody"] {
-        let told = text.replace("invalid user ID or password", "").replace("UserChangePassword", "");
+        let told = text
+            .replace("invalid user ID or password", "")
+            .replace("UserChangePassword", "");
         assert!(!told.contains(secret), "{secret} is in the log: {text}");
     }
     member.stop().await;
@@ -137,19 +207,31 @@ async fn reads_are_written_down_if_wanted_and_answers_nobody_waited_for() {
     let (member, audit, path) = audited(folder.path(), AuditScope::All).await;
     let token = log_in(&member, "root").await;
     let mut kv = member.kv().await;
-    kv.range(with(Some(&token), get("a", "m"))).await.expect("a read");
+    kv.range(with(Some(&token), get("a", "m")))
+        .await
+        .expect("a read");
     let mut lock = proto::v3lockpb::lock_client::LockClient::new(member.channel().await);
-    let claim = || proto::v3lockpb::LockRequest { name: "l".into(), lease: 0 };
-    lock.lock(with(Some(&token), claim())).await.expect("the lock");
+    let claim = || proto::v3lockpb::LockRequest {
+        name: "l".into(),
+        lease: 0,
+    };
+    lock.lock(with(Some(&token), claim()))
+        .await
+        .expect("the lock");
     let mut second = with(Some(&token), claim());
     second.set_timeout(std::time::Duration::from_secs(1));
     lock.lock(second).await.expect_err("it is held");
     let written = async {
-        while !std::fs::read_to_string(&path).expect("a log").contains("canceled") {
+        while !std::fs::read_to_string(&path)
+            .expect("a log")
+            .contains("canceled")
+        {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, written).await.expect("a line in time");
+    tokio::time::timeout(PATIENCE, written)
+        .await
+        .expect("a line in time");
     let (_, lines) = lines(&audit, &path);
     let expected = [
         r#"{"action":"etcdserverpb.KV/Range","on":[{"key":"a","range_end":"m"}],"result":"ok","user":"root","via":"grpc"}"#,

@@ -12,14 +12,39 @@ const ENCODING: &str = "grpc-encoding";
 async fn who_sends_gzip_is_answered_in_gzip() {
     let member = Member::start().await;
     let value = "v".repeat(100_000);
-    let mut compressing = member.kv().await.send_compressed(Gzip).accept_compressed(Gzip);
-    compressing.put(PutRequest { value: value.clone().into(), ..put("k", "") }).await.expect("a put");
-    let range = || RangeRequest { key: "k".into(), ..RangeRequest::default() };
+    let mut compressing = member
+        .kv()
+        .await
+        .send_compressed(Gzip)
+        .accept_compressed(Gzip);
+    compressing
+        .put(PutRequest {
+            value: value.clone().into(),
+            ..put("k", "")
+        })
+        .await
+        .expect("a put");
+    let range = || RangeRequest {
+        key: "k".into(),
+        ..RangeRequest::default()
+    };
     let answer = compressing.range(range()).await.expect("a range");
-    assert_eq!(answer.metadata().get(ENCODING).map(|encoding| encoding.as_bytes()), Some(&b"gzip"[..]));
+    assert_eq!(
+        answer
+            .metadata()
+            .get(ENCODING)
+            .map(|encoding| encoding.as_bytes()),
+        Some(&b"gzip"[..])
+    );
     assert_eq!(answer.into_inner().kvs[0].value, value);
     // Accepting gzip is not enough in etcd.
-    let answer = member.kv().await.accept_compressed(Gzip).range(range()).await.expect("a range");
+    let answer = member
+        .kv()
+        .await
+        .accept_compressed(Gzip)
+        .range(range())
+        .await
+        .expect("a range");
     assert!(answer.metadata().get(ENCODING).is_none(), "{answer:?}");
     member.stop().await;
 }
@@ -27,10 +52,22 @@ async fn who_sends_gzip_is_answered_in_gzip() {
 #[tokio::test]
 async fn what_unfolds_to_too_much_is_refused() {
     let member = Member::start().await;
-    let mut kv = member.kv().await.send_compressed(Gzip).accept_compressed(Gzip);
-    let large = PutRequest { value: vec![0; 3 << 20].into(), ..put("k", "") };
-    assert_eq!(kv.put(large).await.expect_err("three mebibytes").code(), Code::ResourceExhausted);
-    kv.put(put("k", "v")).await.expect("the connection still works");
+    let mut kv = member
+        .kv()
+        .await
+        .send_compressed(Gzip)
+        .accept_compressed(Gzip);
+    let large = PutRequest {
+        value: vec![0; 3 << 20].into(),
+        ..put("k", "")
+    };
+    assert_eq!(
+        kv.put(large).await.expect_err("three mebibytes").code(),
+        Code::ResourceExhausted
+    );
+    kv.put(put("k", "v"))
+        .await
+        .expect("the connection still works");
     member.stop().await;
 }
 
@@ -38,7 +75,9 @@ async fn what_unfolds_to_too_much_is_refused() {
 async fn an_unknown_encoding_is_refused_in_grpc_gos_words() {
     let member = Member::start().await;
     let mut request = Request::new(put("k", "v"));
-    request.metadata_mut().insert(ENCODING, "zstd".parse().expect("text"));
+    request
+        .metadata_mut()
+        .insert(ENCODING, "zstd".parse().expect("text"));
     let refused = member.kv().await.put(request).await;
     let text = "grpc: Decompressor is not installed for grpc-encoding \"zstd\"";
     assert_refused(refused, Code::Unimplemented, text);

@@ -1,4 +1,5 @@
-//! etcd's errors with the test that provokes each, and the errors that this server never returns, with the reason.
+//! etcd's errors with the test that provokes each, and the errors that this server never returns,
+//! with the reason.
 //!
 //! This test fails for a text without a test, and for a test without the text.
 
@@ -8,46 +9,134 @@ use std::path::Path;
 /// The errors for clients, without their common prefix, and the file and test that provoke each.
 const TABLE: &[(&str, &str, &str)] = &[
     // InvalidArgument
-    ("key is not provided", "src/api/tests/wire/kv.rs", "refusals_have_etcds_codes_and_texts"),
-    ("key not found", "src/api/tests/wire/kv.rs", "refusals_have_etcds_codes_and_texts"),
-    ("value is provided", "src/api/tests/wire/kv.rs", "refusals_have_etcds_codes_and_texts"),
-    ("lease is provided", "src/api/tests/wire/kv.rs", "refusals_have_etcds_codes_and_texts"),
-    ("too many operations in txn request", "src/api/tests/wire/kv.rs", "refusals_have_etcds_codes_and_texts"),
-    ("duplicate key given in txn request", "src/api/tests/wire/kv.rs", "refusals_have_etcds_codes_and_texts"),
-    ("invalid sort option", "src/api/tests/wire/kv.rs", "refusals_have_etcds_codes_and_texts"),
-    ("invalid client api version", "src/api/tests/wire/cluster.rs", "a_client_version_has_to_be_text"),
-    ("given member URLs are invalid", "src/api/tests/wire/cluster.rs", "changes_of_members_are_refused_as_etcd_does"),
+    (
+        "key is not provided",
+        "src/api/tests/wire/kv.rs",
+        "refusals_have_etcds_codes_and_texts",
+    ),
+    (
+        "key not found",
+        "src/api/tests/wire/kv.rs",
+        "refusals_have_etcds_codes_and_texts",
+    ),
+    (
+        "value is provided",
+        "src/api/tests/wire/kv.rs",
+        "refusals_have_etcds_codes_and_texts",
+    ),
+    (
+        "lease is provided",
+        "src/api/tests/wire/kv.rs",
+        "refusals_have_etcds_codes_and_texts",
+    ),
+    (
+        "too many operations in txn request",
+        "src/api/tests/wire/kv.rs",
+        "refusals_have_etcds_codes_and_texts",
+    ),
+    (
+        "duplicate key given in txn request",
+        "src/api/tests/wire/kv.rs",
+        "refusals_have_etcds_codes_and_texts",
+    ),
+    (
+        "invalid sort option",
+        "src/api/tests/wire/kv.rs",
+        "refusals_have_etcds_codes_and_texts",
+    ),
+    (
+        "invalid client api version",
+        "src/api/tests/wire/cluster.rs",
+        "a_client_version_has_to_be_text",
+    ),
+    (
+        "given member URLs are invalid",
+        "src/api/tests/wire/cluster.rs",
+        "changes_of_members_are_refused_as_etcd_does",
+    ),
     (
         "request is too large",
         "src/api/tests/wire/port.rs",
         "a_message_above_the_limit_is_refused_in_the_words_of_grpc_go",
     ),
-    ("wrong downgrade target version format", "src/api/tests/wire/maintenance.rs", DOWNGRADE),
-    ("invalid downgrade target version", "src/api/tests/wire/maintenance.rs", DOWNGRADE),
+    (
+        "wrong downgrade target version format",
+        "src/api/tests/wire/maintenance.rs",
+        DOWNGRADE,
+    ),
+    (
+        "invalid downgrade target version",
+        "src/api/tests/wire/maintenance.rs",
+        DOWNGRADE,
+    ),
     ("user name is empty", AUTH, AUTH_CHANGES),
     ("role name is empty", AUTH, AUTH_CHANGES),
-    ("authentication failed, invalid user ID or password", AUTH_RULES, PASSWORDS),
+    (
+        "authentication failed, invalid user ID or password",
+        AUTH_RULES,
+        PASSWORDS,
+    ),
     ("permission not given", AUTH, AUTH_CHANGES),
     ("invalid auth management", AUTH, AUTH_CHANGES),
-    ("revision of auth store is old", AUTH, "a_json_web_token_is_worthless_after_the_next_change"),
+    (
+        "revision of auth store is old",
+        AUTH,
+        "a_json_web_token_is_worthless_after_the_next_change",
+    ),
     // OutOfRange
-    ("mvcc: required revision has been compacted", "src/api/tests/wire/kv.rs", "compacted_history_is_refused"),
-    ("mvcc: required revision is a future revision", "src/api/tests/wire/kv.rs", "compacted_history_is_refused"),
-    ("too large lease TTL", "src/api/tests/wire/lease.rs", "refusals_have_etcds_codes_and_texts"),
+    (
+        "mvcc: required revision has been compacted",
+        "src/api/tests/wire/kv.rs",
+        "compacted_history_is_refused",
+    ),
+    (
+        "mvcc: required revision is a future revision",
+        "src/api/tests/wire/kv.rs",
+        "compacted_history_is_refused",
+    ),
+    (
+        "too large lease TTL",
+        "src/api/tests/wire/lease.rs",
+        "refusals_have_etcds_codes_and_texts",
+    ),
     // ResourceExhausted; the second has Unknown, as in etcd
     (
         "mvcc: database space exceeded",
         "src/api/tests/wire/maintenance.rs",
         "a_quota_ends_writing_and_space_brings_it_back",
     ),
-    ("too many requests", AUTH, "more_passwords_than_can_wait_are_too_many_requests"),
+    (
+        "too many requests",
+        AUTH,
+        "more_passwords_than_can_wait_are_too_many_requests",
+    ),
     // NotFound
-    ("requested lease not found", "src/api/tests/wire/lease.rs", "refusals_have_etcds_codes_and_texts"),
-    ("member not found", "src/api/tests/wire/cluster.rs", "changes_of_members_are_refused_as_etcd_does"),
+    (
+        "requested lease not found",
+        "src/api/tests/wire/lease.rs",
+        "refusals_have_etcds_codes_and_texts",
+    ),
+    (
+        "member not found",
+        "src/api/tests/wire/cluster.rs",
+        "changes_of_members_are_refused_as_etcd_does",
+    ),
     // FailedPrecondition
-    ("lease already exists", "src/api/tests/wire/lease.rs", "refusals_have_etcds_codes_and_texts"),
-    ("Peer URLs already exists", "src/api/tests/wire/cluster.rs", "changes_of_members_are_refused_as_etcd_does"),
-    ("re-configuration failed due to not enough started members", CLUSTER, OF_CLUSTER),
+    (
+        "lease already exists",
+        "src/api/tests/wire/lease.rs",
+        "refusals_have_etcds_codes_and_texts",
+    ),
+    (
+        "Peer URLs already exists",
+        "src/api/tests/wire/cluster.rs",
+        "changes_of_members_are_refused_as_etcd_does",
+    ),
+    (
+        "re-configuration failed due to not enough started members",
+        CLUSTER,
+        OF_CLUSTER,
+    ),
     (
         "can only promote a learner member",
         "src/api/tests/wire/cluster.rs",
@@ -63,7 +152,11 @@ const TABLE: &[(&str, &str, &str)] = &[
         "src/api/tests/wire/cluster.rs",
         "changes_of_members_are_refused_as_etcd_does",
     ),
-    ("bad leader transferee", "src/api/tests/wire/cluster.rs", "changes_of_members_are_refused_as_etcd_does"),
+    (
+        "bad leader transferee",
+        "src/api/tests/wire/cluster.rs",
+        "changes_of_members_are_refused_as_etcd_does",
+    ),
     ("not leader", CLUSTER, OF_CLUSTER),
     ("rpc not supported for learner", CLUSTER, OF_CLUSTER),
     ("root user does not exist", AUTH, AUTH_CHANGES),
@@ -75,28 +168,88 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("role is not granted to the user", AUTH, AUTH_CHANGES),
     ("permission is not granted to the role", AUTH, AUTH_CHANGES),
     ("authentication is not enabled", AUTH_RULES, PASSWORDS),
-    ("cluster has a downgrade job in progress", "src/api/tests/wire/maintenance.rs", DOWNGRADE),
+    (
+        "cluster has a downgrade job in progress",
+        "src/api/tests/wire/maintenance.rs",
+        DOWNGRADE,
+    ),
     // PermissionDenied, Unauthenticated
-    ("permission denied", AUTH_RULES, "who_may_not_watch_is_told_as_etcd_tells"),
+    (
+        "permission denied",
+        AUTH_RULES,
+        "who_may_not_watch_is_told_as_etcd_tells",
+    ),
     ("invalid auth token", AUTH_RULES, PASSWORDS),
     // Unavailable
-    ("no leader", "src/api/tests/wire/cluster.rs", "without_a_leader_who_wants_one_hears_so_at_once"),
-    ("request timed out", "src/api/tests/wire/cluster.rs", "without_a_leader_who_wants_one_hears_so_at_once"),
-    ("leader changed", CLUSTER, "a_write_that_its_leader_could_not_keep_is_refused_in_etcds_words"),
-    ("server stopped", "src/api/tests/wire/port.rs", "stopping_ends_streams_and_idle_connections_at_once"),
-    ("unhealthy cluster", CLUSTER, "no_voter_is_added_while_another_is_out_of_touch"),
+    (
+        "no leader",
+        "src/api/tests/wire/cluster.rs",
+        "without_a_leader_who_wants_one_hears_so_at_once",
+    ),
+    (
+        "request timed out",
+        "src/api/tests/wire/cluster.rs",
+        "without_a_leader_who_wants_one_hears_so_at_once",
+    ),
+    (
+        "leader changed",
+        CLUSTER,
+        "a_write_that_its_leader_could_not_keep_is_refused_in_etcds_words",
+    ),
+    (
+        "server stopped",
+        "src/api/tests/wire/port.rs",
+        "stopping_ends_streams_and_idle_connections_at_once",
+    ),
+    (
+        "unhealthy cluster",
+        CLUSTER,
+        "no_voter_is_added_while_another_is_out_of_touch",
+    ),
     // DataLoss
-    ("corrupt cluster", "src/api/tests/wire/maintenance.rs", "while_data_differ_nothing_is_written"),
+    (
+        "corrupt cluster",
+        "src/api/tests/wire/maintenance.rs",
+        "while_data_differ_nothing_is_written",
+    ),
     // DeadlineExceeded
-    ("context deadline exceeded", "src/api/tests/wire/gateway.rs", "a_method_takes_no_longer_than_its_client_gives_it"),
+    (
+        "context deadline exceeded",
+        "src/api/tests/wire/gateway.rs",
+        "a_method_takes_no_longer_than_its_client_gives_it",
+    ),
     // Unknown
-    ("election: no leader", ELECTION, "the_first_candidate_leads_and_is_followed_by_the_next"),
-    ("election: not leader", ELECTION, "one_that_lost_the_election_proclaims_nothing"),
-    ("field must be provided", ELECTION, "one_that_lost_the_election_proclaims_nothing"),
-    ("mutex: session is expired", "src/api/tests/wire/lock.rs", "k01_a_waiter_whose_session_ends_is_told_at_once"),
-    ("auth: authentication failed, password was given for no password user", AUTH_RULES, PASSWORDS),
+    (
+        "election: no leader",
+        ELECTION,
+        "the_first_candidate_leads_and_is_followed_by_the_next",
+    ),
+    (
+        "election: not leader",
+        ELECTION,
+        "one_that_lost_the_election_proclaims_nothing",
+    ),
+    (
+        "field must be provided",
+        ELECTION,
+        "one_that_lost_the_election_proclaims_nothing",
+    ),
+    (
+        "mutex: session is expired",
+        "src/api/tests/wire/lock.rs",
+        "k01_a_waiter_whose_session_ends_is_told_at_once",
+    ),
+    (
+        "auth: authentication failed, password was given for no password user",
+        AUTH_RULES,
+        PASSWORDS,
+    ),
     // Unimplemented
-    ("RangeStream does not support", "src/api/tests/wire/range_stream.rs", "what_cannot_be_streamed_is_refused"),
+    (
+        "RangeStream does not support",
+        "src/api/tests/wire/range_stream.rs",
+        "what_cannot_be_streamed_is_refused",
+    ),
 ];
 
 const AUTH: &str = "src/api/tests/wire/auth_refusals.rs";
@@ -114,14 +267,32 @@ const NEVER_SAID: &[(&str, &str)] = &[
         "member ID already exist",
         "etcd derives an id from the URLs and the second, so the same URLs get the same id twice in one second. Here the URLs are refused",
     ),
-    ("cluster ID mismatch", "etcd's members send it to each other; these refuse the connection"),
-    ("no inflight downgrade job", "etcd sent it until 3.5; since 3.6 it is no error to cancel without a downgrade"),
+    (
+        "cluster ID mismatch",
+        "etcd's members send it to each other; these refuse the connection",
+    ),
+    (
+        "no inflight downgrade job",
+        "etcd sent it until 3.5; since 3.6 it is no error to cancel without a downgrade",
+    ),
     ("not capable", "a cluster has a version at any time"),
     ("cluster version not found during downgrade", "as before"),
-    ("request timed out, possibly due to previous leader failure", "this server sends it without the guess"),
-    ("request timed out, possibly due to connection lost", "as before"),
-    ("request timed out, waiting for the applied index took too long", "as before"),
-    ("watch canceled", "a client that canceled the stream does not read its end"),
+    (
+        "request timed out, possibly due to previous leader failure",
+        "this server sends it without the guess",
+    ),
+    (
+        "request timed out, possibly due to connection lost",
+        "as before",
+    ),
+    (
+        "request timed out, waiting for the applied index took too long",
+        "as before",
+    ),
+    (
+        "watch canceled",
+        "a client that canceled the stream does not read its end",
+    ),
     ("request canceled", "as before"),
     ("not a primary lessor", "a follower asks the leader"),
 ];
@@ -133,7 +304,9 @@ fn every_error_has_a_test() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     for (text, file, test) in TABLE {
         let source = fs::read_to_string(root.join(file)).expect("a file of the project");
-        let body = source.split_once(&format!("fn {test}()")).map(|(_, rest)| rest);
+        let body = source
+            .split_once(&format!("fn {test}()"))
+            .map(|(_, rest)| rest);
         assert!(body.is_some(), "{text}: {file} has no test {test}");
         assert!(source.contains(text), "{text}: {file} does not contain it");
     }

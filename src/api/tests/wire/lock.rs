@@ -1,9 +1,10 @@
-//! The v3lock service: one queue for all clients, and etcd's texts. Unlike etcd, it notices lost sessions and cancelled
-//! calls at once.
+//! The v3lock service: one queue for all clients, and etcd's texts. Unlike etcd, it notices lost
+//! sessions and cancelled calls at once.
 
 use model::{Identity, Op, TxnRequest};
 use proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest,
+    LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest,
+    RangeRequest,
 };
 use proto::mvccpb::KeyValue;
 use proto::v3lockpb::lock_client::LockClient;
@@ -19,19 +20,38 @@ async fn lock(member: &Member) -> LockClient<Channel> {
 }
 
 fn ask(lease: i64) -> LockRequest {
-    LockRequest { name: "lk".into(), lease }
+    LockRequest {
+        name: "lk".into(),
+        lease,
+    }
 }
 
 /// Leases 1 to `count`.
 async fn grant(member: &Member, count: i64) {
     for id in 1..=count {
-        member.lease().await.lease_grant(LeaseGrantRequest { id, ttl: 60 }).await.expect("a lease");
+        member
+            .lease()
+            .await
+            .lease_grant(LeaseGrantRequest { id, ttl: 60 })
+            .await
+            .expect("a lease");
     }
 }
 
 async fn claims(member: &Member) -> Vec<KeyValue> {
-    let below = RangeRequest { key: "lk/".into(), range_end: "lk0".into(), ..Default::default() };
-    member.kv().await.range(below).await.expect("a range").into_inner().kvs
+    let below = RangeRequest {
+        key: "lk/".into(),
+        range_end: "lk0".into(),
+        ..Default::default()
+    };
+    member
+        .kv()
+        .await
+        .range(below)
+        .await
+        .expect("a range")
+        .into_inner()
+        .kvs
 }
 
 /// Returns when this many claims exist.
@@ -46,35 +66,88 @@ async fn until_claims(member: &Member, count: usize) {
 async fn a_lock_is_an_ordinary_key_and_passes_to_who_waits() {
     let member = Member::start().await;
     grant(&member, 2).await;
-    let held = lock(&member).await.lock(ask(1)).await.expect("a lock").into_inner();
-    assert_eq!((held.key.as_ref(), held.header.expect("a header").revision), (&b"lk/1"[..], 2));
+    let held = lock(&member)
+        .await
+        .lock(ask(1))
+        .await
+        .expect("a lock")
+        .into_inner();
+    assert_eq!(
+        (held.key.as_ref(), held.header.expect("a header").revision),
+        (&b"lk/1"[..], 2)
+    );
     for _ in 0..2 {
-        let again = lock(&member).await.lock(ask(1)).await.expect("the same").into_inner();
+        let again = lock(&member)
+            .await
+            .lock(ask(1))
+            .await
+            .expect("the same")
+            .into_inner();
         let revision = again.header.expect("a header").revision;
-        assert_eq!((again.key.as_ref(), revision), (&b"lk/1"[..], 3), "one change, with the same token");
+        assert_eq!(
+            (again.key.as_ref(), revision),
+            (&b"lk/1"[..], 3),
+            "one change, with the same token"
+        );
     }
-    let [claim] = &claims(&member).await[..] else { panic!("one claim") };
-    assert_eq!((claim.value.as_ref(), claim.lease, claim.create_revision), (&b""[..], 1, 2));
+    let [claim] = &claims(&member).await[..] else {
+        panic!("one claim")
+    };
+    assert_eq!(
+        (claim.value.as_ref(), claim.lease, claim.create_revision),
+        (&b""[..], 1, 2)
+    );
 
     let mut client = lock(&member).await;
     let waiting = tokio::spawn(async move { client.lock(ask(2)).await });
     until_claims(&member, 2).await;
     assert!(!waiting.is_finished());
-    let unlocked = lock(&member).await.unlock(UnlockRequest { key: "lk/1".into() }).await.expect("an end").into_inner();
+    let unlocked = lock(&member)
+        .await
+        .unlock(UnlockRequest { key: "lk/1".into() })
+        .await
+        .expect("an end")
+        .into_inner();
     assert_eq!(unlocked.header.expect("a header").revision, 5);
-    let granted = waiting.await.expect("no panic").expect("a lock").into_inner();
-    assert_eq!((granted.key.as_ref(), granted.header.expect("a header").revision), (&b"lk/2"[..], 5));
+    let granted = waiting
+        .await
+        .expect("no panic")
+        .expect("a lock")
+        .into_inner();
+    assert_eq!(
+        (
+            granted.key.as_ref(),
+            granted.header.expect("a header").revision
+        ),
+        (&b"lk/2"[..], 5)
+    );
     member.stop().await;
 }
 
 #[tokio::test]
 async fn without_a_lease_one_of_a_minute_is_granted() {
     let member = Member::start().await;
-    let held = lock(&member).await.lock(ask(0)).await.expect("a lock").into_inner();
-    let [claim] = &claims(&member).await[..] else { panic!("one claim") };
+    let held = lock(&member)
+        .await
+        .lock(ask(0))
+        .await
+        .expect("a lock")
+        .into_inner();
+    let [claim] = &claims(&member).await[..] else {
+        panic!("one claim")
+    };
     assert_eq!(held.key, format!("lk/{:x}", claim.lease));
-    let look = LeaseTimeToLiveRequest { id: claim.lease, keys: true };
-    let life = member.lease().await.lease_time_to_live(look).await.expect("a look").into_inner();
+    let look = LeaseTimeToLiveRequest {
+        id: claim.lease,
+        keys: true,
+    };
+    let life = member
+        .lease()
+        .await
+        .lease_time_to_live(look)
+        .await
+        .expect("a look")
+        .into_inner();
     assert_eq!((life.granted_ttl, &life.keys), (60, &vec![held.key]));
     member.stop().await;
 }
@@ -87,11 +160,24 @@ async fn k01_a_waiter_whose_session_ends_is_told_at_once() {
     let mut client = lock(&member).await;
     let waiting = tokio::spawn(async move { client.lock(ask(2)).await });
     until_claims(&member, 2).await;
-    member.lease().await.lease_revoke(LeaseRevokeRequest { id: 2 }).await.expect("the end");
-    assert_refused(waiting.await.expect("no panic"), Code::Unknown, "mutex: session is expired");
+    member
+        .lease()
+        .await
+        .lease_revoke(LeaseRevokeRequest { id: 2 })
+        .await
+        .expect("the end");
+    assert_refused(
+        waiting.await.expect("no panic"),
+        Code::Unknown,
+        "mutex: session is expired",
+    );
     for lease in [2, 99, -7] {
         let refused = lock(&member).await.lock(ask(lease)).await;
-        assert_refused(refused, Code::Unknown, "etcdserver: requested lease not found");
+        assert_refused(
+            refused,
+            Code::Unknown,
+            "etcdserver: requested lease not found",
+        );
     }
     assert_eq!(claims(&member).await.len(), 1);
     member.stop().await;
@@ -119,13 +205,26 @@ async fn unlocking_deletes_claims_and_nothing_else() {
     let mut kv = member.kv().await;
     // A key that was never a claim, and one that is named after one lease and attached to another.
     kv.put(put("lk/config", "v")).await.expect("a put");
-    kv.put(PutRequest { lease: 2, ..put("lk/7", "v") }).await.expect("a put");
+    kv.put(PutRequest {
+        lease: 2,
+        ..put("lk/7", "v")
+    })
+    .await
+    .expect("a put");
     let before = claims(&member).await;
     for key in ["lk/config", "lk/7", "lk/none", "lk/2", ""] {
-        lock(&member).await.unlock(UnlockRequest { key: key.into() }).await.expect("an end");
+        lock(&member)
+            .await
+            .unlock(UnlockRequest { key: key.into() })
+            .await
+            .expect("an end");
     }
     assert_eq!(claims(&member).await, before);
-    lock(&member).await.unlock(UnlockRequest { key: "lk/1".into() }).await.expect("an end");
+    lock(&member)
+        .await
+        .unlock(UnlockRequest { key: "lk/1".into() })
+        .await
+        .expect("an end");
     assert_eq!(claims(&member).await.len(), 2);
     member.stop().await;
 }
@@ -137,7 +236,12 @@ async fn a_lock_that_is_held_too_often_is_refused() {
     grant(&member, 1).await;
     let names: Vec<String> = (0..256).map(|name| format!("\"{name}\"")).collect();
     let value = format!("{{\"holds\":[{}]}}", names.join(",")).into();
-    let claim = PutRequest { key: "lk/1".into(), value, lease: 1, ..Default::default() };
+    let claim = PutRequest {
+        key: "lk/1".into(),
+        value,
+        lease: 1,
+        ..Default::default()
+    };
     member.kv().await.put(claim).await.expect("a put");
     let refused = lock(&member).await.lock(ask(1)).await;
     let text = "mutex: the session holds the lock under as many names as it may";
@@ -154,7 +258,11 @@ async fn calls_that_wait_end_when_the_member_stops() {
     let waiting = tokio::spawn(async move { client.lock(ask(2)).await });
     until_claims(&member, 2).await;
     member.begin_to_stop();
-    assert_refused(waiting.await.expect("no panic"), Code::Unavailable, "etcdserver: server stopped");
+    assert_refused(
+        waiting.await.expect("no panic"),
+        Code::Unavailable,
+        "etcdserver: server stopped",
+    );
     member.stop().await;
 }
 
@@ -162,15 +270,35 @@ async fn calls_that_wait_end_when_the_member_stops() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_without_a_name_does_not_read_a_large_store() {
     let member = Member::start().await;
-    let (handle, numbers) = (member.handle(), (0..=node::LINE_KEYS_MAX).collect::<Vec<_>>());
-    let put = |number| Op::Put(model::PutRequest { key: format!("/{number:06}").into(), ..Default::default() });
+    let handle = member.handle();
+    let numbers = (0..=node::LINE_KEYS_MAX).collect::<Vec<_>>();
+    let put = |number| {
+        Op::Put(model::PutRequest {
+            key: format!("/{number:06}").into(),
+            ..Default::default()
+        })
+    };
     for numbers in numbers.chunks(128) {
-        let txn = TxnRequest { compares: vec![], success: numbers.iter().map(put).collect(), failure: vec![] };
-        handle.txn(Identity::default(), txn).await.expect("a transaction");
+        let txn = TxnRequest {
+            compares: vec![],
+            success: numbers.iter().map(put).collect(),
+            failure: vec![],
+        };
+        handle
+            .txn(Identity::default(), txn)
+            .await
+            .expect("a transaction");
     }
     let refused = lock(&member).await.lock(LockRequest::default()).await;
     assert_refused(refused, Code::Unknown, "etcdserver: request is too large");
-    let leases = member.lease().await.lease_leases(LeaseLeasesRequest {}).await.expect("a list").into_inner().leases;
+    let leases = member
+        .lease()
+        .await
+        .lease_leases(LeaseLeasesRequest {})
+        .await
+        .expect("a list")
+        .into_inner()
+        .leases;
     assert_eq!(leases, [], "the member must refuse before it writes");
     member.stop().await;
 }

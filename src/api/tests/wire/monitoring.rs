@@ -1,4 +1,5 @@
-//! Every metric in `deploy/monitoring` exists. A dashboard or an alert with a wrong name would never show anything.
+//! Every metric in `deploy/monitoring` exists. A dashboard or an alert with a wrong name would
+//! never show anything.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,60 +21,111 @@ const OF_PEERS: &str = "etcd_network_peer_";
 /// Names of metrics in a text.
 fn names(text: &str) -> BTreeSet<&str> {
     let words = text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
-    words.filter(|word| PREFIXES.iter().any(|prefix| word.starts_with(prefix))).collect()
+    words
+        .filter(|word| PREFIXES.iter().any(|prefix| word.starts_with(prefix)))
+        .collect()
 }
 
 /// The family of a series, without the suffixes that the format adds.
 fn family(name: &str) -> &str {
-    ["_bucket", "_total", "_count", "_sum"].iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name)
+    ["_bucket", "_total", "_count", "_sum"]
+        .iter()
+        .find_map(|suffix| name.strip_suffix(suffix))
+        .unwrap_or(name)
 }
 
 async fn page(member: &Member) -> String {
-    member.http("GET /metrics HTTP/1.1\r\naccept: application/openmetrics-text").await
+    member
+        .http("GET /metrics HTTP/1.1\r\naccept: application/openmetrics-text")
+        .await
 }
 
 /// A file of this repository.
 fn file_of_ours(path: &str) -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)).expect("a file")
+    fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../..")
+            .join(path),
+    )
+    .expect("a file")
 }
 
 #[test]
 fn every_alert_has_a_section_in_the_manual() {
-    let (alerts, manual) = (file_of_ours("deploy/monitoring/alerts.yaml"), file_of_ours("docs/operations.md"));
-    let names: BTreeSet<&str> = alerts.lines().filter_map(|line| line.trim_start().strip_prefix("- alert: ")).collect();
-    let sections = manual.lines().filter_map(|line| line.strip_prefix("#### ")).flat_map(|names| names.split(", "));
+    let alerts = file_of_ours("deploy/monitoring/alerts.yaml");
+    let manual = file_of_ours("docs/operations.md");
+    let names: BTreeSet<&str> = alerts
+        .lines()
+        .filter_map(|line| line.trim_start().strip_prefix("- alert: "))
+        .collect();
+    let sections = manual
+        .lines()
+        .filter_map(|line| line.strip_prefix("#### "))
+        .flat_map(|names| names.split(", "));
     assert_eq!(names, sections.collect());
-    assert_eq!(alerts.matches(" description: ").count(), names.len(), "each has a description");
+    assert_eq!(
+        alerts.matches(" description: ").count(),
+        names.len(),
+        "each has a description"
+    );
 }
 
 #[test]
 fn a_call_that_waits_for_a_lock_is_not_slow() {
     let alerts = file_of_ours("deploy/monitoring/alerts.yaml");
-    let queries: Vec<&str> = alerts.lines().filter(|line| line.contains("grpc_server_handling_seconds")).collect();
+    let queries: Vec<&str> = alerts
+        .lines()
+        .filter(|line| line.contains("grpc_server_handling_seconds"))
+        .collect();
     let omits = |query: &str, method| {
-        let omitted = query.split_once(r#"grpc_method!~""#).and_then(|(_, rest)| rest.split('"').next());
+        let omitted = query
+            .split_once(r#"grpc_method!~""#)
+            .and_then(|(_, rest)| rest.split('"').next());
         omitted.is_some_and(|omitted| omitted.split('|').any(|other| other == method))
     };
     let omits_waits = |query: &&str| omits(query, "Lock") && omits(query, "Campaign");
-    assert!(!queries.is_empty() && queries.iter().all(omits_waits), "{queries:?}");
+    assert!(
+        !queries.is_empty() && queries.iter().all(omits_waits),
+        "{queries:?}"
+    );
 }
 
 #[tokio::test]
 async fn dashboard_and_alerts_name_what_is_served() {
     let folder = tempfile::tempdir().expect("a directory");
-    let audit = Audit::open(AuditPlace::File(folder.path().join("audit.log")), AuditScope::Changes).expect("a file");
-    let member = Member::start_with(Options { audit: Some(audit), ..Options::default() }).await;
+    let audit = Audit::open(
+        AuditPlace::File(folder.path().join("audit.log")),
+        AuditScope::Changes,
+    )
+    .expect("a file");
+    let member = Member::start_with(Options {
+        audit: Some(audit),
+        ..Options::default()
+    })
+    .await;
     member.kv().await.put(put("k", "v")).await.expect("a put");
     let mut events = member.connect().await;
-    let watch = "GET /v1/watch?prefix=k HTTP/1.1\r\nhost: member\r\naccept: text/event-stream\r\n\r\n";
+    let watch =
+        "GET /v1/watch?prefix=k HTTP/1.1\r\nhost: member\r\naccept: text/event-stream\r\n\r\n";
     events.write_all(watch.as_bytes()).await.expect("a request");
     events.read_u8().await.expect("an answer");
-    let alarm =
-        AlarmRequest { action: AlarmAction::Activate.into(), member_id: MEMBER_ID, alarm: AlarmType::Nospace.into() };
-    member.maintenance().await.alarm(alarm).await.expect("an alarm");
+    let alarm = AlarmRequest {
+        action: AlarmAction::Activate.into(),
+        member_id: MEMBER_ID,
+        alarm: AlarmType::Nospace.into(),
+    };
+    member
+        .maintenance()
+        .await
+        .alarm(alarm)
+        .await
+        .expect("an alarm");
     let page = page(&member).await;
-    let series: BTreeSet<&str> =
-        page.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split(['{', ' ']).next()).collect();
+    let series: BTreeSet<&str> = page
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .filter_map(|line| line.split(['{', ' ']).next())
+        .collect();
     let families: BTreeSet<&str> = page
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE "))
@@ -84,7 +136,8 @@ async fn dashboard_and_alerts_name_what_is_served() {
         let names = names(&text);
         assert!(names.len() >= least, "{file} names too little: {names:?}");
         for name in names {
-            let is_served = series.contains(name) || (name.starts_with(OF_PEERS) && families.contains(family(name)));
+            let is_served = series.contains(name)
+                || (name.starts_with(OF_PEERS) && families.contains(family(name)));
             assert!(is_served, "{file}: {name}\n{page}");
         }
     }
@@ -96,10 +149,27 @@ async fn what_happens_is_counted_under_etcds_names() {
     let member = Member::start().await;
     let mut kv = member.kv().await;
     kv.put(put("key", "value")).await.expect("a put");
-    kv.range(proto::etcdserverpb::RangeRequest { key: "key".into(), ..Default::default() }).await.expect("a range");
-    kv.txn(proto::etcdserverpb::TxnRequest::default()).await.expect("a transaction");
-    kv.compact(CompactionRequest { revision: 2, physical: false }).await.expect("a compaction");
-    member.lease().await.lease_grant(proto::etcdserverpb::LeaseGrantRequest { ttl: 30, id: 0 }).await.expect("a lease");
+    kv.range(proto::etcdserverpb::RangeRequest {
+        key: "key".into(),
+        ..Default::default()
+    })
+    .await
+    .expect("a range");
+    kv.txn(proto::etcdserverpb::TxnRequest::default())
+        .await
+        .expect("a transaction");
+    kv.compact(CompactionRequest {
+        revision: 2,
+        physical: false,
+    })
+    .await
+    .expect("a compaction");
+    member
+        .lease()
+        .await
+        .lease_grant(proto::etcdserverpb::LeaseGrantRequest { ttl: 30, id: 0 })
+        .await
+        .expect("a lease");
     let page = page(&member).await;
     let put = r#"grpc_type="unary",grpc_service="etcdserverpb.KV",grpc_method="Put""#;
     for line in [
@@ -115,7 +185,8 @@ async fn what_happens_is_counted_under_etcds_names() {
         "etcd_server_slow_apply_total".to_owned(),
         "etcd_server_slow_read_indexes_total 0".to_owned(),
         r#"etcd_server_range_duration_seconds_count{success="true"} 1"#.to_owned(),
-        r#"etcd_server_client_requests_total{type="unary",client_api_version="unknown"}"#.to_owned(),
+        r#"etcd_server_client_requests_total{type="unary",client_api_version="unknown"}"#
+            .to_owned(),
         r#"etcd_server_feature_enabled{name="InitialCorruptCheck",stage="ALPHA"} 0"#.to_owned(),
         "etcd_server_learner_promote_successes 0".to_owned(),
         "etcd_server_snapshot_apply_in_progress_total 0".to_owned(),
@@ -126,11 +197,18 @@ async fn what_happens_is_counted_under_etcds_names() {
         "etcd_disk_wal_write_duration_seconds_count".to_owned(),
         "etcd_disk_wal_fsync_duration_seconds_count".to_owned(),
         "etcd_disk_backend_commit_duration_seconds_count".to_owned(),
-        r#"etcd_server_apply_duration_seconds_count{version="v3",op="Group",success="true"}"#.to_owned(),
+        r#"etcd_server_apply_duration_seconds_count{version="v3",op="Group",success="true"}"#
+            .to_owned(),
         format!("grpc_server_handling_seconds_count{{{put}}} 1"),
     ] {
-        assert!(page.lines().any(|other| other.starts_with(&line)), "{line}\n{page}");
+        assert!(
+            page.lines().any(|other| other.starts_with(&line)),
+            "{line}\n{page}"
+        );
     }
-    assert!(!page.contains("etcd_debugging_mvcc_db_compaction_last 0\n"), "the compaction is not counted\n{page}");
+    assert!(
+        !page.contains("etcd_debugging_mvcc_db_compaction_last 0\n"),
+        "the compaction is not counted\n{page}"
+    );
     member.stop().await;
 }

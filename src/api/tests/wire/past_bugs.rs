@@ -1,11 +1,12 @@
-//! Past bugs of etcd, each with the number of its issue. Quorate must not have them. Those that need several members, a
-//! crash or a paused process are in `tests/it` and `tests/sim`.
+//! Past bugs of etcd, each with the number of its issue. Quorate must not have them. Those that
+//! need several members, a crash or a paused process are in `tests/it` and `tests/sim`.
 
 use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, RangeRequest,
-    RequestOp, SnapshotRequest, TxnRequest, WatchCreateRequest, WatchProgressRequest,
+    CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
+    LeaseRevokeRequest, RangeRequest, RequestOp, SnapshotRequest, TxnRequest, WatchCreateRequest,
+    WatchProgressRequest,
 };
 use proto::mvccpb::event::EventType;
 use tonic::Code;
@@ -16,15 +17,23 @@ use crate::watch::Stream;
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 
 fn watch(key: &'static str, start_revision: i64) -> WatchCreateRequest {
-    WatchCreateRequest { key: key.into(), start_revision, ..Default::default() }
+    WatchCreateRequest {
+        key: key.into(),
+        start_revision,
+        ..Default::default()
+    }
 }
 
 fn delete(key: &'static str) -> DeleteRangeRequest {
-    DeleteRangeRequest { key: key.into(), ..Default::default() }
+    DeleteRangeRequest {
+        key: key.into(),
+        ..Default::default()
+    }
 }
 
-/// 18089, 19179: a watcher from the revision of a deletion missed the event after a compaction at exactly that
-/// revision. The deleted version is gone, though, which kube-apiserver takes as the sign that it is too late.
+/// 18089, 19179: a watcher from the revision of a deletion missed the event after a compaction at
+/// exactly that revision. The deleted version is gone, though, which kube-apiserver takes as the
+/// sign that it is too late.
 #[tokio::test]
 async fn k16_a_delete_at_the_compact_revision_is_still_told() {
     let member = Member::start().await;
@@ -33,16 +42,29 @@ async fn k16_a_delete_at_the_compact_revision_is_still_told() {
     kv.delete_range(delete("k")).await.expect("a delete");
     kv.put(put("other", "v")).await.expect("a put");
     for physical in [false, true] {
-        let compact = CompactionRequest { revision: 3, physical };
+        let compact = CompactionRequest {
+            revision: 3,
+            physical,
+        };
         let compacted = kv.compact(compact).await;
         if physical {
             assert_refused(compacted, Code::OutOfRange, COMPACTED);
         }
         let mut stream = Stream::open(&member).await;
-        stream.create(WatchCreateRequest { prev_kv: true, ..watch("k", 3) }).await;
+        stream
+            .create(WatchCreateRequest {
+                prev_kv: true,
+                ..watch("k", 3)
+            })
+            .await;
         let response = stream.next().await;
-        let [event] = &response.events[..] else { panic!("{response:?}") };
-        assert_eq!((event.r#type, &event.prev_kv), (i32::from(EventType::Delete), &None));
+        let [event] = &response.events[..] else {
+            panic!("{response:?}")
+        };
+        assert_eq!(
+            (event.r#type, &event.prev_kv),
+            (i32::from(EventType::Delete), &None)
+        );
         assert_eq!(event.kv.as_ref().expect("a key").mod_revision, 3);
     }
     member.stop().await;
@@ -57,17 +79,21 @@ async fn k19_a_watcher_of_the_future_hears_nothing_of_the_past() {
     stream.create(watch("k", 6)).await;
     for value in ["2", "3", "4", "5"] {
         kv.put(put("k", value)).await.expect("a put");
-        stream.ask(RequestUnion::ProgressRequest(WatchProgressRequest {})).await;
+        stream
+            .ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
+            .await;
     }
     kv.put(put("k", "6")).await.expect("a put");
     let response = stream.next().await;
-    let [event] = &response.events[..] else { panic!("the first answer is the event: {response:?}") };
+    let [event] = &response.events[..] else {
+        panic!("the first answer is the event: {response:?}")
+    };
     assert_eq!(event.kv.as_ref().expect("a pair").value, "6");
     member.stop().await;
 }
 
-/// K23: at the ends of the history, a watch began at another revision than requested. 0 is from now on. 1 is from the
-/// beginning, which is gone after a compaction.
+/// K23: at the ends of the history, a watch began at another revision than requested. 0 is from now
+/// on. 1 is from the beginning, which is gone after a compaction.
 #[tokio::test]
 async fn k23_a_watch_begins_exactly_where_it_is_asked_to() {
     let member = Member::start().await;
@@ -76,9 +102,17 @@ async fn k23_a_watch_begins_exactly_where_it_is_asked_to() {
         kv.put(put("k", "v")).await.expect("a put");
         let mut stream = Stream::open(&member).await;
         stream.create(watch("k", 1)).await;
-        assert_eq!(told_until(&mut stream, revision).await, (2..=revision).collect::<Vec<_>>());
+        assert_eq!(
+            told_until(&mut stream, revision).await,
+            (2..=revision).collect::<Vec<_>>()
+        );
     }
-    kv.compact(CompactionRequest { revision: 3, physical: false }).await.expect("a compaction");
+    kv.compact(CompactionRequest {
+        revision: 3,
+        physical: false,
+    })
+    .await
+    .expect("a compaction");
     let mut streams = Vec::new();
     for (start, first) in [(0, 6), (3, 3), (4, 4), (5, 5), (6, 6), (7, 7)] {
         let mut stream = Stream::open(&member).await;
@@ -89,13 +123,21 @@ async fn k23_a_watch_begins_exactly_where_it_is_asked_to() {
         kv.put(put("k", "v")).await.expect("a put");
     }
     for (start, first, mut stream) in streams {
-        assert_eq!(told_until(&mut stream, 7).await, (first..=7).collect::<Vec<_>>(), "from {start}");
+        assert_eq!(
+            told_until(&mut stream, 7).await,
+            (first..=7).collect::<Vec<_>>(),
+            "from {start}"
+        );
     }
     for start in [1, 2] {
         let mut stream = Stream::open(&member).await;
         stream.create(watch("k", start)).await;
         let ended = stream.next().await;
-        assert_eq!((ended.canceled, ended.compact_revision, ended.events.len()), (true, 3, 0), "from {start}");
+        assert_eq!(
+            (ended.canceled, ended.compact_revision, ended.events.len()),
+            (true, 3, 0),
+            "from {start}"
+        );
     }
     member.stop().await;
 }
@@ -106,7 +148,12 @@ async fn told_until(stream: &mut Stream, last: i64) -> Vec<i64> {
     while told.last() != Some(&last) {
         let response = stream.next().await;
         assert!(!response.canceled, "{response:?}");
-        told.extend(response.events.into_iter().map(|event| event.kv.expect("a pair").mod_revision));
+        told.extend(
+            response
+                .events
+                .into_iter()
+                .map(|event| event.kv.expect("a pair").mod_revision),
+        );
     }
     told
 }
@@ -126,12 +173,17 @@ async fn k11_progress_never_overtakes_events() {
     });
     let mut seen = 1;
     while seen < 201 {
-        stream.ask(RequestUnion::ProgressRequest(WatchProgressRequest {})).await;
+        stream
+            .ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
+            .await;
         let response = stream.next().await;
         let revision = response.header.expect("a header").revision;
         match response.events.last() {
             Some(last) => seen = last.kv.as_ref().expect("a pair").mod_revision,
-            None => assert!(revision <= seen, "progress to {revision}, but the last event was of {seen}"),
+            None => assert!(
+                revision <= seen,
+                "progress to {revision}, but the last event was of {seen}"
+            ),
         }
     }
     writes.await.expect("no panic");
@@ -144,16 +196,31 @@ async fn a_revoked_lease_is_not_kept_alive() {
     let member = Member::start().await;
     let mut lease = member.lease().await;
     for id in 1..=20 {
-        lease.lease_grant(LeaseGrantRequest { id, ttl: 60 }).await.expect("a lease");
-        lease.lease_revoke(LeaseRevokeRequest { id }).await.expect("a revocation");
-        let kept = lease.lease_keep_alive(tokio_stream::iter([LeaseKeepAliveRequest { id }])).await.expect("a stream");
-        let answer = kept.into_inner().message().await.expect("an answer").expect("one");
+        lease
+            .lease_grant(LeaseGrantRequest { id, ttl: 60 })
+            .await
+            .expect("a lease");
+        lease
+            .lease_revoke(LeaseRevokeRequest { id })
+            .await
+            .expect("a revocation");
+        let kept = lease
+            .lease_keep_alive(tokio_stream::iter([LeaseKeepAliveRequest { id }]))
+            .await
+            .expect("a stream");
+        let answer = kept
+            .into_inner()
+            .message()
+            .await
+            .expect("an answer")
+            .expect("one");
         assert_eq!((answer.id, answer.ttl), (id, 0));
     }
     member.stop().await;
 }
 
-/// 18667, 21432: a read in a transaction at an explicit revision depended on the progress of the member's compaction.
+/// 18667, 21432: a read in a transaction at an explicit revision depended on the progress of the
+/// member's compaction.
 #[tokio::test]
 async fn k18_a_transaction_that_reads_what_was_compacted_is_refused_as_a_whole() {
     let member = Member::start().await;
@@ -161,20 +228,47 @@ async fn k18_a_transaction_that_reads_what_was_compacted_is_refused_as_a_whole()
     for value in ["2", "3", "4"] {
         kv.put(put("k", value)).await.expect("a put");
     }
-    kv.compact(CompactionRequest { revision: 3, physical: false }).await.expect("a compaction");
+    kv.compact(CompactionRequest {
+        revision: 3,
+        physical: false,
+    })
+    .await
+    .expect("a compaction");
     let read = |revision| {
-        let range = RangeRequest { key: "k".into(), revision, ..Default::default() };
-        RequestOp { request: Some(Op::RequestRange(range)) }
+        let range = RangeRequest {
+            key: "k".into(),
+            revision,
+            ..Default::default()
+        };
+        RequestOp {
+            request: Some(Op::RequestRange(range)),
+        }
     };
-    let write = || RequestOp { request: Some(Op::RequestPut(put("w", ""))) };
+    let write = || RequestOp {
+        request: Some(Op::RequestPut(put("w", ""))),
+    };
     for ops in [vec![read(2)], vec![write(), read(2)]] {
-        let txn = TxnRequest { success: ops, ..Default::default() };
+        let txn = TxnRequest {
+            success: ops,
+            ..Default::default()
+        };
         assert_refused(kv.txn(txn).await, Code::OutOfRange, COMPACTED);
     }
-    let written = kv.range(RangeRequest { key: "w".into(), ..Default::default() }).await.expect("a range");
+    let written = kv
+        .range(RangeRequest {
+            key: "w".into(),
+            ..Default::default()
+        })
+        .await
+        .expect("a range");
     assert_eq!(written.into_inner().count, 0, "nothing of it happened");
-    let txn = TxnRequest { success: vec![write(), read(3)], ..Default::default() };
-    kv.txn(txn).await.expect("the compact revision itself can be read");
+    let txn = TxnRequest {
+        success: vec![write(), read(3)],
+        ..Default::default()
+    };
+    kv.txn(txn)
+        .await
+        .expect("the compact revision itself can be read");
     member.stop().await;
 }
 
@@ -184,7 +278,13 @@ async fn snapshots_may_follow_each_other_closely() {
     let member = Member::start().await;
     member.kv().await.put(put("k", "v")).await.expect("a put");
     let backup = || async {
-        let mut parts = member.maintenance().await.snapshot(SnapshotRequest {}).await.expect("a stream").into_inner();
+        let mut parts = member
+            .maintenance()
+            .await
+            .snapshot(SnapshotRequest {})
+            .await
+            .expect("a stream")
+            .into_inner();
         let mut bytes = 0;
         while let Some(part) = parts.message().await.expect("a part") {
             bytes += part.blob.len();

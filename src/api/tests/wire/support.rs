@@ -59,7 +59,10 @@ impl Member {
     }
 
     /// A member with other options for authentication.
-    pub(crate) async fn start_with_auth(options: Options, change: impl FnOnce(&mut AuthConfig)) -> Self {
+    pub(crate) async fn start_with_auth(
+        options: Options,
+        change: impl FnOnce(&mut AuthConfig),
+    ) -> Self {
         let data = tempfile::tempdir().expect("a directory");
         let mut config = config(&data, Upkeep::default());
         change(&mut config.auth);
@@ -71,18 +74,27 @@ impl Member {
     /// One of two members that are restored from a backup. The other never starts.
     pub(crate) async fn start_without_quorum() -> Self {
         let data = tempfile::tempdir().expect("a directory");
-        let (mut config, file) = (config(&data, Upkeep::default()), data.path().join("backup"));
+        let mut config = config(&data, Upkeep::default());
+        let file = data.path().join("backup");
         let before = Node::start(config.clone()).await.expect("a member");
         before.announced().await;
-        let (mut backup, mut content) =
-            (before.handle().maintenance().backup(&Identity::default()).await.expect("a backup"), Vec::new());
+        let mut backup = before
+            .handle()
+            .maintenance()
+            .backup(&Identity::default())
+            .await
+            .expect("a backup");
+        let mut content = Vec::new();
         while let Some(part) = backup.next().await.expect("a part") {
             content.extend_from_slice(&part.bytes);
         }
         before.stop().await.expect("it ends well");
         std::fs::write(&file, content).expect("a file");
         config.data_dir = data.path().join("restored");
-        config.initial_cluster.members.insert("other".to_owned(), vec!["http://127.0.0.1:1".to_owned()]);
+        config
+            .initial_cluster
+            .members
+            .insert("other".to_owned(), vec!["http://127.0.0.1:1".to_owned()]);
         let restored = RestoreConfig {
             data_dir: config.data_dir.clone(),
             wal_dir: None,
@@ -101,7 +113,11 @@ impl Member {
         let config = config(&data, upkeep);
         let node = Node::start(config).await.expect("a member");
         node.announced().await;
-        node.handle().cluster().wait_for_leader(Instant::now() + PATIENCE).await.expect("a leader");
+        node.handle()
+            .cluster()
+            .wait_for_leader(Instant::now() + PATIENCE)
+            .await
+            .expect("a leader");
         Self::serve(node, options, data).await
     }
 
@@ -111,21 +127,38 @@ impl Member {
         let (stop, stopping) = latest::channel(false);
         let server = Server::new(node.handle(), options, rest::router);
         let serving = tokio::spawn(server.clone().run(listener, stopping));
-        Self { address, node, stop, server, serving, _data: data }
+        Self {
+            address,
+            node,
+            stop,
+            server,
+            serving,
+            _data: data,
+        }
     }
 
     /// Serves another port, and returns its address.
     pub(crate) async fn serve_at(&self, tls: Option<Acceptor>, apis: ServedApis) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
-        tokio::spawn(self.server.clone().run_at(Port { listener: listener.into(), tls, apis }, self.stop.subscribe()));
+        tokio::spawn(self.server.clone().run_at(
+            Port {
+                listener: listener.into(),
+                tls,
+                apis,
+            },
+            self.stop.subscribe(),
+        ));
         address
     }
 
     /// Stops the server, then the member. Returns the time at which the server had stopped.
     pub(crate) async fn stop(self) -> Instant {
         self.begin_to_stop();
-        tokio::time::timeout(PATIENCE, self.serving).await.expect("the port ends").expect("without a panic");
+        tokio::time::timeout(PATIENCE, self.serving)
+            .await
+            .expect("the port ends")
+            .expect("without a panic");
         let ended = Instant::now();
         self.node.stop().await.expect("the member ends well");
         ended
@@ -140,7 +173,8 @@ impl Member {
     }
 
     pub(crate) async fn channel(&self) -> Channel {
-        let endpoint = Endpoint::from_shared(format!("http://{}", self.address)).expect("an address");
+        let endpoint =
+            Endpoint::from_shared(format!("http://{}", self.address)).expect("an address");
         endpoint.connect().await.expect("a connection")
     }
 
@@ -166,14 +200,19 @@ impl Member {
 
     /// Opens a plain TCP connection.
     pub(crate) async fn connect(&self) -> TcpStream {
-        TcpStream::connect(self.address).await.expect("a connection")
+        TcpStream::connect(self.address)
+            .await
+            .expect("a connection")
     }
 
     /// The whole answer to an HTTP/1 request, head and body.
     pub(crate) async fn http(&self, request: &str) -> String {
         let mut stream = self.connect().await;
         let request = format!("{request}\r\nhost: member\r\nconnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.expect("a request");
+        stream
+            .write_all(request.as_bytes())
+            .await
+            .expect("a request");
         read_to_end(stream).await
     }
 }
@@ -188,7 +227,10 @@ fn config(data: &TempDir, upkeep: Upkeep) -> Config {
         data_dir,
         wal_dir: None,
         initial_cluster: node::InitialCluster {
-            members: std::collections::BTreeMap::from([("default".to_owned(), vec![PEER_URL.to_owned()])]),
+            members: std::collections::BTreeMap::from([(
+                "default".to_owned(),
+                vec![PEER_URL.to_owned()],
+            )]),
             token: "etcd-cluster".to_owned(),
             state: node::ClusterState::New,
         },
@@ -211,26 +253,39 @@ fn config(data: &TempDir, upkeep: Upkeep) -> Config {
         may_vote: true,
         auto_membership: true,
         upkeep,
-        auth: node::AuthConfig { bcrypt_cost: "4".parse().expect("a cost"), ..Default::default() },
+        auth: node::AuthConfig {
+            bcrypt_cost: "4".parse().expect("a cost"),
+            ..Default::default()
+        },
     }
 }
 
 /// All bytes until the peer disconnects.
 pub(crate) async fn read_to_end(mut stream: TcpStream) -> String {
     let mut answer = Vec::new();
-    let end = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer)).await.expect("the end comes");
+    let end = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer))
+        .await
+        .expect("the end comes");
     // A reset connection has ended too.
     let _ = end;
     String::from_utf8(answer).expect("text")
 }
 
 pub(crate) fn put(key: &'static str, value: &'static str) -> PutRequest {
-    PutRequest { key: key.into(), value: value.into(), ..Default::default() }
+    PutRequest {
+        key: key.into(),
+        value: value.into(),
+        ..Default::default()
+    }
 }
 
 /// Code and text of a refusal.
 #[track_caller]
-pub(crate) fn assert_refused<T: std::fmt::Debug>(answer: Result<T, Status>, code: Code, text: &str) {
+pub(crate) fn assert_refused<T: std::fmt::Debug>(
+    answer: Result<T, Status>,
+    code: Code,
+    text: &str,
+) {
     let status = answer.expect_err("a refusal");
     assert_eq!((status.code(), status.message()), (code, text));
 }
@@ -239,5 +294,8 @@ pub(crate) fn assert_refused<T: std::fmt::Debug>(answer: Result<T, Status>, code
 pub(crate) fn large(key: &'static str) -> PutRequest {
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
     let value = (0..1 << 17).flat_map(|number| hasher.hash_one((key, number)).to_be_bytes());
-    PutRequest { value: value.collect(), ..put(key, "") }
+    PutRequest {
+        value: value.collect(),
+        ..put(key, "")
+    }
 }

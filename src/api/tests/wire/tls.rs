@@ -1,4 +1,5 @@
-//! Ports with TLS, ports for a part of the requests, and certificates that change while streams are open.
+//! Ports with TLS, ports for a part of the requests, and certificates that change while streams are
+//! open.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -12,7 +13,9 @@ use proto::etcdserverpb as pb;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::watch_client::WatchClient;
-use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse, watch_request::RequestUnion};
+use proto::etcdserverpb::{
+    WatchCreateRequest, WatchRequest, WatchResponse, watch_request::RequestUnion,
+};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -26,49 +29,83 @@ fn acceptor(folder: &Path) -> Acceptor {
     let made = self_signed(folder, &["localhost".to_owned()], 1).expect("a certificate");
     let policy = Policy::default();
     let protocols = &["h2", "http/1.1"];
-    let server = Server { cert: made.cert, key: made.key, callers: Callers::Anyone, policy, protocols };
+    let server = Server {
+        cert: made.cert,
+        key: made.key,
+        callers: Callers::Anyone,
+        policy,
+        protocols,
+    };
     Acceptor::new(server).expect("its files")
 }
 
 fn connector(protocols: &'static [&'static str]) -> Connector {
-    let client = Client { identity: None, trust: Trust::AnyServer, policy: Policy::default(), protocols };
+    let client = Client {
+        identity: None,
+        trust: Trust::AnyServer,
+        policy: Policy::default(),
+        protocols,
+    };
     Connector::new(client).expect("nothing to read")
 }
 
-async fn connect(address: SocketAddr, protocols: &'static [&'static str]) -> ::tls::ClientStream<TcpStream> {
+async fn connect(
+    address: SocketAddr,
+    protocols: &'static [&'static str],
+) -> ::tls::ClientStream<TcpStream> {
     let stream = TcpStream::connect(address).await.expect("a connection");
     let name = ServerName::try_from("localhost").expect("a name");
-    connector(protocols).connect(name, stream).await.expect("a handshake")
+    connector(protocols)
+        .connect(name, stream)
+        .await
+        .expect("a handshake")
 }
 
 /// A gRPC channel over TLS.
 async fn channel(address: SocketAddr) -> Channel {
-    let connect =
-        tower::service_fn(move |_| async move { std::io::Result::Ok(TokioIo::new(connect(address, &["h2"]).await)) });
-    Endpoint::from_static("http://localhost").connect_with_connector(connect).await.expect("a channel")
+    let connect = tower::service_fn(move |_| async move {
+        std::io::Result::Ok(TokioIo::new(connect(address, &["h2"]).await))
+    });
+    Endpoint::from_static("http://localhost")
+        .connect_with_connector(connect)
+        .await
+        .expect("a channel")
 }
 
 /// The answer to an HTTP/1 request.
 async fn get(stream: &mut (impl AsyncReadExt + AsyncWriteExt + Unpin), path: &str) -> String {
     let request = format!("GET {path} HTTP/1.1\r\nhost: member\r\nconnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.expect("a request");
+    stream
+        .write_all(request.as_bytes())
+        .await
+        .expect("a request");
     let mut answer = String::new();
-    let read = tokio::time::timeout(PATIENCE, stream.read_to_string(&mut answer)).await.expect("an end");
+    let read = tokio::time::timeout(PATIENCE, stream.read_to_string(&mut answer))
+        .await
+        .expect("an end");
     read.expect("an answer");
     answer
 }
 
 async fn next(stream: &mut Streaming<WatchResponse>) -> WatchResponse {
-    let next = tokio::time::timeout(PATIENCE, stream.message()).await.expect("a response in time");
+    let next = tokio::time::timeout(PATIENCE, stream.message())
+        .await
+        .expect("a response in time");
     next.expect("no error").expect("not the end")
 }
 
 #[tokio::test]
 async fn both_versions_of_http_are_spoken_under_tls_and_no_name_is_asked_for() {
     let hosts = Names::of(&["elsewhere".to_owned()]);
-    let member = Member::start_with(Options { hosts, ..Options::default() }).await;
+    let member = Member::start_with(Options {
+        hosts,
+        ..Options::default()
+    })
+    .await;
     let folder = tempfile::tempdir().expect("a folder");
-    let address = member.serve_at(Some(acceptor(folder.path())), ServedApis::Everything).await;
+    let address = member
+        .serve_at(Some(acceptor(folder.path())), ServedApis::Everything)
+        .await;
     let mut plain = connect(address, &["http/1.1"]).await;
     assert_eq!(plain.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
     let answer = get(&mut plain, "/version").await;
@@ -84,14 +121,30 @@ async fn both_versions_of_http_are_spoken_under_tls_and_no_name_is_asked_for() {
 async fn large_answers_come_whole_through_tls() {
     let member = Member::start().await;
     let folder = tempfile::tempdir().expect("a folder");
-    let address = member.serve_at(Some(acceptor(folder.path())), ServedApis::Everything).await;
+    let address = member
+        .serve_at(Some(acceptor(folder.path())), ServedApis::Everything)
+        .await;
     let mut kv = KvClient::new(channel(address).await).max_decoding_message_size(usize::MAX);
     for key in ["k1", "k2", "k3"] {
         let value = vec![7; 1_000_000].into();
-        kv.put(proto::etcdserverpb::PutRequest { key: key.into(), value, ..Default::default() }).await.expect("a put");
+        kv.put(proto::etcdserverpb::PutRequest {
+            key: key.into(),
+            value,
+            ..Default::default()
+        })
+        .await
+        .expect("a put");
     }
-    let all = proto::etcdserverpb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() };
-    let range = tokio::time::timeout(PATIENCE, kv.range(all)).await.expect("in time").expect("a range").into_inner();
+    let all = proto::etcdserverpb::RangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        ..Default::default()
+    };
+    let range = tokio::time::timeout(PATIENCE, kv.range(all))
+        .await
+        .expect("in time")
+        .expect("a range")
+        .into_inner();
     assert!(range.kvs.len() == 3 && range.kvs.iter().all(|kv| kv.value.len() == 1_000_000));
     member.stop().await;
 }
@@ -99,29 +152,50 @@ async fn large_answers_come_whole_through_tls() {
 #[tokio::test]
 async fn certificates_change_under_an_open_watch() {
     let member = Member::start().await;
-    let (first, second) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
-    let address = member.serve_at(Some(acceptor(first.path())), ServedApis::Everything).await;
+    let first = tempfile::tempdir().expect("a folder");
+    let second = tempfile::tempdir().expect("a folder");
+    let address = member
+        .serve_at(Some(acceptor(first.path())), ServedApis::Everything)
+        .await;
     let shown = |stream: &::tls::ClientStream<TcpStream>| {
-        stream.get_ref().1.peer_certificates().expect("a certificate")[0].to_vec()
+        stream
+            .get_ref()
+            .1
+            .peer_certificates()
+            .expect("a certificate")[0]
+            .to_vec()
     };
     let before = shown(&connect(address, &["h2"]).await);
-    let create = RequestUnion::CreateRequest(WatchCreateRequest { key: "k".into(), ..Default::default() });
+    let create = RequestUnion::CreateRequest(WatchCreateRequest {
+        key: "k".into(),
+        ..Default::default()
+    });
     let requests = futures::StreamExt::chain(
-        tokio_stream::once(WatchRequest { request_union: Some(create) }),
+        tokio_stream::once(WatchRequest {
+            request_union: Some(create),
+        }),
         tokio_stream::pending(),
     );
-    let mut watch = WatchClient::new(channel(address).await).watch(requests).await.expect("a stream").into_inner();
+    let mut watch = WatchClient::new(channel(address).await)
+        .watch(requests)
+        .await
+        .expect("a stream")
+        .into_inner();
     assert!(next(&mut watch).await.created);
 
     self_signed(second.path(), &["localhost".to_owned()], 2).expect("another certificate");
     for file in ["cert.pem", "key.pem"] {
         fs::rename(second.path().join(file), first.path().join(file)).expect("in place");
     }
-    let (begun, mut attempts) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut attempts = 0;
     while shown(&connect(address, &["h2"]).await) == before {
         attempts += 1;
         // Both limits, because a busy machine can take long for one attempt.
-        assert!(begun.elapsed() < PATIENCE || attempts < 100, "the new certificate is not shown");
+        assert!(
+            begun.elapsed() < PATIENCE || attempts < 100,
+            "the new certificate is not shown"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     member.kv().await.put(put("k", "v")).await.expect("a put");
@@ -133,28 +207,56 @@ async fn certificates_change_under_an_open_watch() {
 async fn who_forgets_tls_is_told() {
     let member = Member::start().await;
     let folder = tempfile::tempdir().expect("a folder");
-    let address = member.serve_at(Some(acceptor(folder.path())), ServedApis::Everything).await;
-    let answer = get(&mut TcpStream::connect(address).await.expect("a connection"), "/v1/locks").await;
-    assert!(answer.starts_with("HTTP/1.0 400 ") && answer.contains("to an HTTPS server"), "{answer}");
+    let address = member
+        .serve_at(Some(acceptor(folder.path())), ServedApis::Everything)
+        .await;
+    let answer = get(
+        &mut TcpStream::connect(address).await.expect("a connection"),
+        "/v1/locks",
+    )
+    .await;
+    assert!(
+        answer.starts_with("HTTP/1.0 400 ") && answer.contains("to an HTTPS server"),
+        "{answer}"
+    );
     member.stop().await;
 }
 
 #[tokio::test]
 async fn who_does_not_speak_tls_or_does_not_go_on_is_closed() {
     let head_deadline = Duration::from_millis(500);
-    let member = Member::start_with(Options { head_deadline, ..Options::default() }).await;
+    let member = Member::start_with(Options {
+        head_deadline,
+        ..Options::default()
+    })
+    .await;
     let folder = tempfile::tempdir().expect("a folder");
-    let address = member.serve_at(Some(acceptor(folder.path())), ServedApis::Everything).await;
-    for (beginning, waits) in [(&b""[..], true), (b"\x16\x03\x01", true), (b"GET / HTTP/1.1\r\n\r\n", false)] {
+    let address = member
+        .serve_at(Some(acceptor(folder.path())), ServedApis::Everything)
+        .await;
+    for (beginning, waits) in [
+        (&b""[..], true),
+        (b"\x16\x03\x01", true),
+        (b"GET / HTTP/1.1\r\n\r\n", false),
+    ] {
         let begun = Instant::now();
         let mut stream = TcpStream::connect(address).await.expect("a connection");
         stream.write_all(beginning).await.expect("a beginning");
         let mut answer = Vec::new();
-        let end = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer)).await.expect("the end comes");
+        let end = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer))
+            .await
+            .expect("the end comes");
         // Plain HTTP gets an explanation, as the test above shows.
-        assert_eq!(answer.starts_with(b"HTTP/1.0 400 "), !waits, "{end:?} {answer:?}");
+        assert_eq!(
+            answer.starts_with(b"HTTP/1.0 400 "),
+            !waits,
+            "{end:?} {answer:?}"
+        );
         assert!(!answer.starts_with(b"HTTP/1.1"), "nothing is served");
-        assert!(!waits || begun.elapsed() >= head_deadline, "{beginning:?} was not waited for");
+        assert!(
+            !waits || begun.elapsed() >= head_deadline,
+            "{beginning:?} was not waited for"
+        );
     }
     let mut kv = KvClient::new(channel(address).await);
     kv.put(put("k", "v")).await.expect("others are served");
@@ -171,18 +273,37 @@ async fn ports_that_serve_parts_serve_no_more() {
         let mut statuses = Vec::new();
         for path in ["/metrics", "/health"] {
             let mut stream = TcpStream::connect(address).await.expect("a connection");
-            statuses.push(get(&mut stream, path).await.split(' ').nth(1).expect("a status").to_owned());
+            statuses.push(
+                get(&mut stream, path)
+                    .await
+                    .split(' ')
+                    .nth(1)
+                    .expect("a status")
+                    .to_owned(),
+            );
         }
-        let channel = Endpoint::from_shared(format!("http://{address}")).expect("an address").connect().await;
-        let has_grpc = KvClient::new(channel.expect("a connection")).put(put("k", "v")).await.is_ok();
+        let channel = Endpoint::from_shared(format!("http://{address}"))
+            .expect("an address")
+            .connect()
+            .await;
+        let has_grpc = KvClient::new(channel.expect("a connection"))
+            .put(put("k", "v"))
+            .await
+            .is_ok();
         found.push((apis, statuses, has_grpc));
     }
     let has = |place: usize, path: usize| found[place].1[path] != "404";
     assert!(!has(0, 0) && !has(0, 1) && found[0].2, "{found:?}");
     assert!(has(1, 0) && has(1, 1) && !found[1].2, "{found:?}");
     assert!(has(2, 0) && has(2, 1) && !found[2].2, "{found:?}");
-    let mut stream = TcpStream::connect(member.serve_at(None, ServedApis::Grpc).await).await.expect("a connection");
-    assert!(get(&mut stream, "/version").await.contains("--listen-client-http-urls"));
+    let mut stream = TcpStream::connect(member.serve_at(None, ServedApis::Grpc).await)
+        .await
+        .expect("a connection");
+    assert!(
+        get(&mut stream, "/version")
+            .await
+            .contains("--listen-client-http-urls")
+    );
     member.stop().await;
 }
 
@@ -199,7 +320,10 @@ fn certified(folder: &Path, name: &str) -> [PathBuf; 3] {
     let certificate = params.signed_by(&key, &issuer).expect("a certificate");
     let texts = [root.pem(), certificate.pem(), key.serialize_pem()];
     let files = ["ca.pem", "client.pem", "client.key"].map(|file| folder.join(file));
-    files.iter().zip(texts).for_each(|(file, text)| fs::write(file, text).expect("written"));
+    files
+        .iter()
+        .zip(texts)
+        .for_each(|(file, text)| fs::write(file, text).expect("written"));
     files
 }
 
@@ -208,10 +332,19 @@ async fn connect_as(
     identity: (PathBuf, PathBuf),
     protocols: &'static [&'static str],
 ) -> ::tls::ClientStream<TcpStream> {
-    let client = Client { identity: Some(identity), trust: Trust::AnyServer, policy: Policy::default(), protocols };
+    let client = Client {
+        identity: Some(identity),
+        trust: Trust::AnyServer,
+        policy: Policy::default(),
+        protocols,
+    };
     let stream = TcpStream::connect(address).await.expect("a connection");
     let name = ServerName::try_from("localhost").expect("a name");
-    Connector::new(client).expect("its files").connect(name, stream).await.expect("a handshake")
+    Connector::new(client)
+        .expect("its files")
+        .connect(name, stream)
+        .await
+        .expect("a handshake")
 }
 
 #[tokio::test]
@@ -220,37 +353,77 @@ async fn the_name_in_a_certificate_is_who_asks_but_not_over_the_gateway() {
     let folder = tempfile::tempdir().expect("a folder");
     let [trusted_ca, cert, key] = certified(folder.path(), "root");
     let made = self_signed(folder.path(), &["localhost".to_owned()], 1).expect("a certificate");
-    let callers = Callers::Certified { trusted_ca, crl: None, allowed: Vec::new(), names_user: true };
-    let (policy, protocols) = (Policy::default(), &["h2", "http/1.1"]);
-    let server = Server { cert: made.cert, key: made.key, callers, policy, protocols };
-    let address = member.serve_at(Some(Acceptor::new(server).expect("its files")), ServedApis::Everything).await;
+    let callers = Callers::Certified {
+        trusted_ca,
+        crl: None,
+        allowed: Vec::new(),
+        names_user: true,
+    };
+    let policy = Policy::default();
+    let protocols = &["h2", "http/1.1"];
+    let server = Server {
+        cert: made.cert,
+        key: made.key,
+        callers,
+        policy,
+        protocols,
+    };
+    let address = member
+        .serve_at(
+            Some(Acceptor::new(server).expect("its files")),
+            ServedApis::Everything,
+        )
+        .await;
     let identity = (cert, key);
     let range = async || {
         let mut stream = connect_as(address, identity.clone(), &["http/1.1"]).await;
         let head = "POST /v3/kv/range HTTP/1.1\r\nhost: a\r\nconnection: close\r\ncontent-length: 14\r\n\r\n";
-        stream.write_all(format!("{head}{{\"key\":\"YQ==\"}}").as_bytes()).await.expect("a request");
+        stream
+            .write_all(format!("{head}{{\"key\":\"YQ==\"}}").as_bytes())
+            .await
+            .expect("a request");
         let mut answer = Vec::new();
-        let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer)).await.expect("an end");
+        let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer))
+            .await
+            .expect("an end");
         String::from_utf8(answer).expect("text")
     };
     let answer = range().await;
-    assert!(answer.starts_with("HTTP/1.1 200 "), "while authentication is off: {answer}");
+    assert!(
+        answer.starts_with("HTTP/1.1 200 "),
+        "while authentication is off: {answer}"
+    );
 
     let mut auth = AuthClient::new(member.channel().await);
     let options = Some(proto::authpb::UserAddOptions { no_password: true });
-    let root = pb::AuthUserAddRequest { name: "root".to_owned(), options, ..Default::default() };
+    let root = pb::AuthUserAddRequest {
+        name: "root".to_owned(),
+        options,
+        ..Default::default()
+    };
     auth.user_add(root).await.expect("a user");
-    let grant = pb::AuthUserGrantRoleRequest { user: "root".to_owned(), role: "root".to_owned() };
+    let grant = pb::AuthUserGrantRoleRequest {
+        user: "root".to_owned(),
+        role: "root".to_owned(),
+    };
     auth.user_grant_role(grant).await.expect("a role");
-    auth.auth_enable(pb::AuthEnableRequest {}).await.expect("it is on");
+    auth.auth_enable(pb::AuthEnableRequest {})
+        .await
+        .expect("it is on");
 
     let over_grpc = identity.clone();
     let connect = tower::service_fn(move |_| {
         let identity = over_grpc.clone();
         async move { std::io::Result::Ok(TokioIo::new(connect_as(address, identity, &["h2"]).await)) }
     });
-    let channel = Endpoint::from_static("http://localhost").connect_with_connector(connect).await.expect("a channel");
-    KvClient::new(channel).put(put("a", "1")).await.expect("root may");
+    let channel = Endpoint::from_static("http://localhost")
+        .connect_with_connector(connect)
+        .await
+        .expect("a channel");
+    KvClient::new(channel)
+        .put(put("a", "1"))
+        .await
+        .expect("root may");
     let answer = range().await;
     assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
     member.stop().await;

@@ -29,9 +29,18 @@ impl<'a> Url<'a> {
             (None, Some(rest)) => (rest, true),
             (None, None) => anyhow::bail!("the URL must begin with http:// or https://"),
         };
-        let (host, port) = rest.trim_end_matches('/').rsplit_once(':').context("the port is missing")?;
+        let (host, port) = rest
+            .trim_end_matches('/')
+            .rsplit_once(':')
+            .context("the port is missing")?;
         ensure!(!host.is_empty(), "the host is missing");
-        Ok(Self { host, port: port.parse().context("the port is not a number up to 65535")?, is_tls })
+        Ok(Self {
+            host,
+            port: port
+                .parse()
+                .context("the port is not a number up to 65535")?,
+            is_tls,
+        })
     }
 
     /// Returns the host, without the brackets of an IPv6 address.
@@ -90,7 +99,8 @@ pub(crate) struct Listen {
 }
 
 impl Listen {
-    /// Parses the URL of a socket. The host must be an IP address or `localhost`. A Unix socket has a path after `unix://` or `unixs://`.
+    /// Parses the URL of a socket. The host must be an IP address or `localhost`. A Unix socket has
+    /// a path after `unix://` or `unixs://`.
     ///
     /// # Errors
     ///
@@ -98,14 +108,24 @@ impl Listen {
     pub(crate) fn parse(url: &str, apis: ServedApis) -> Result<Self> {
         if let Some((path, is_tls)) = unix_path(url) {
             ensure!(!path.is_empty(), "the path is missing");
-            return Ok(Self { place: Place::Path(path.into()), is_tls, apis });
+            return Ok(Self {
+                place: Place::Path(path.into()),
+                is_tls,
+                apis,
+            });
         }
         let parsed = Url::parse(url)?;
         let ip: IpAddr = match parsed.bare_host() {
             "localhost" => IpAddr::from([127, 0, 0, 1]),
-            other => other.parse().context("the host must be an IP address or localhost")?,
+            other => other
+                .parse()
+                .context("the host must be an IP address or localhost")?,
         };
-        Ok(Self { place: Place::Address(SocketAddr::new(ip, parsed.port)), is_tls: parsed.is_tls, apis })
+        Ok(Self {
+            place: Place::Address(SocketAddr::new(ip, parsed.port)),
+            is_tls: parsed.is_tls,
+            apis,
+        })
     }
 
     /// Returns the URL of this socket after it was bound to `place`.

@@ -8,11 +8,17 @@ use clap::{Args, ValueEnum};
 /// Flags of the audit log.
 #[derive(Clone, Debug, Args)]
 pub(super) struct AuditFlags {
-    /// Destination of the audit log, which has a JSON object per line: stderr, or a file to append to
+    /// Destination of the audit log, which has a JSON object per line: stderr, or a file to append
+    /// to
     #[arg(long, env = "QUORATE_AUDIT_LOG")]
     audit_log: Option<PathBuf>,
     /// Requests in the audit log
-    #[arg(long, env = "QUORATE_AUDIT_LOG_SCOPE", value_enum, default_value = "changes")]
+    #[arg(
+        long,
+        env = "QUORATE_AUDIT_LOG_SCOPE",
+        value_enum,
+        default_value = "changes"
+    )]
     audit_log_scope: Scope,
 }
 

@@ -1,4 +1,5 @@
-//! Flags of authentication. They do not turn it on: `etcdctl auth enable` does, for the whole cluster.
+//! Flags of authentication. They do not turn it on: `etcdctl auth enable` does, for the whole
+//! cluster.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,7 +21,8 @@ pub(crate) struct AuthFlags {
     /// Cost of password hashes, as a power of two: 4 to 31
     #[arg(long, env = "ETCD_BCRYPT_COST", default_value = "10")]
     bcrypt_cost: BcryptCost,
-    /// File with the external issuers whose access tokens are valid while authentication is on; see docs/access.md
+    /// File with the external issuers whose access tokens are valid while authentication is on; see
+    /// docs/access.md
     #[arg(long, env = "QUORATE_JWT_ISSUERS")]
     jwt_issuers: Option<PathBuf>,
 }
@@ -28,7 +30,11 @@ pub(crate) struct AuthFlags {
 impl AuthFlags {
     /// Reads the external issuers whose access tokens are valid. None if the flag is not set.
     pub(crate) fn access_tokens(&self) -> Result<Option<AccessTokens>> {
-        self.jwt_issuers.as_deref().map(AccessTokens::of_file).transpose().context("--jwt-issuers")
+        self.jwt_issuers
+            .as_deref()
+            .map(AccessTokens::of_file)
+            .transpose()
+            .context("--jwt-issuers")
     }
 
     /// Returns the settings of authentication.

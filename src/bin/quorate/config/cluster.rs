@@ -17,8 +17,8 @@ pub(crate) struct MembershipFlags {
     /// Lets this member vote; with =false it follows as a learner, which serves reads
     #[arg(long, env = "QUORATE_VOTE", default_value_t = true)]
     pub(super) vote: bool,
-    /// Adds members, replaces those that have lost their data, and grants votes automatically; with =false each change needs a command. The same on
-    /// every member
+    /// Adds members, replaces those that have lost their data, and grants votes automatically; with
+    /// =false each change needs a command. The same on every member
     #[arg(long, env = "QUORATE_AUTO_MEMBERSHIP", default_value_t = true)]
     pub(super) auto_membership: bool,
 }
@@ -42,8 +42,16 @@ impl ServerFlags {
         for url in members.values().flatten() {
             check_peer_url(url, has_tls).context("--initial-cluster")?;
         }
-        let state = if self.force_new_cluster { node::ClusterState::Lost } else { self.initial_cluster_state.into() };
-        Ok(InitialCluster { members, token: self.initial_cluster_token.clone(), state })
+        let state = if self.force_new_cluster {
+            node::ClusterState::Lost
+        } else {
+            self.initial_cluster_state.into()
+        };
+        Ok(InitialCluster {
+            members,
+            token: self.initial_cluster_token.clone(),
+            state,
+        })
     }
 
     /// Whether a flag names the members of the cluster.
@@ -51,8 +59,8 @@ impl ServerFlags {
         !self.initial_cluster.is_empty() || self.discovery.is_wanted()
     }
 
-    /// Returns the URLs on which the member listens for peers. A single member without peer settings also starts if another process uses the default
-    /// port.
+    /// Returns the URLs on which the member listens for peers. A single member without peer
+    /// settings also starts if another process uses the default port.
     pub(super) fn peer_listen(&self) -> PeerListen {
         let is_alone = !self.names_members() && self.initial_cluster_state == ClusterState::New;
         match (self.listen_peer_urls.is_empty(), is_alone) {
@@ -70,7 +78,8 @@ impl ServerFlags {
 /// The defect of `url`.
 pub(super) fn check_peer_url(url: &str, has_tls: bool) -> Result<()> {
     let is_tls = is_peer_url_secured(url)?;
-    let needed = "needs --peer-cert-file and --peer-key-file, or --cluster-secret-file, or --peer-auto-tls";
+    let needed =
+        "needs --peer-cert-file and --peer-key-file, or --cluster-secret-file, or --peer-auto-tls";
     ensure!(has_tls || !is_tls, "{url:?} {needed}");
     Ok(())
 }
@@ -83,10 +92,13 @@ pub(super) fn check_peer_url(url: &str, has_tls: bool) -> Result<()> {
 pub(crate) fn parse_members(list: &[String]) -> Result<BTreeMap<String, Vec<String>>> {
     let mut members = BTreeMap::<String, Vec<String>>::new();
     for member in list {
-        let (name, url) = member
-            .split_once('=')
-            .with_context(|| format!("--initial-cluster: {member:?} is not of the form NAME=URL"))?;
-        members.entry(name.to_owned()).or_default().push(url.to_owned());
+        let (name, url) = member.split_once('=').with_context(|| {
+            format!("--initial-cluster: {member:?} is not of the form NAME=URL")
+        })?;
+        members
+            .entry(name.to_owned())
+            .or_default()
+            .push(url.to_owned());
     }
     Ok(members)
 }

@@ -1,7 +1,9 @@
-//! Discovery of the first members of a cluster by DNS: `--discovery-srv` replaces `--initial-cluster`.
+//! Discovery of the first members of a cluster by DNS: `--discovery-srv` replaces
+//! `--initial-cluster`.
 //!
-//! The peer URLs that this member advertises select the records: `_etcd-server-ssl._tcp` for https, and `_etcd-server._tcp` for http. A record with
-//! an address of this member gets its name. The records have no names for the other members, so numbers stand for them until they announce their
+//! The peer URLs that this member advertises select the records: `_etcd-server-ssl._tcp` for https,
+//! and `_etcd-server._tcp` for http. A record with an address of this member gets its name. The
+//! records have no names for the other members, so numbers stand for them until they announce their
 //! names.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,10 +20,20 @@ use super::Url;
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DiscoveryFlags {
     /// Domain whose DNS SRV records list the members, instead of --initial-cluster
-    #[arg(long, env = "ETCD_DISCOVERY_SRV", default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        env = "ETCD_DISCOVERY_SRV",
+        default_value = "",
+        hide_default_value = true
+    )]
     discovery_srv: String,
     /// Name in the SRV records, for several clusters in one domain: _etcd-server-NAME._tcp
-    #[arg(long, env = "ETCD_DISCOVERY_SRV_NAME", default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        env = "ETCD_DISCOVERY_SRV_NAME",
+        default_value = "",
+        hide_default_value = true
+    )]
     discovery_srv_name: String,
 }
 
@@ -31,11 +43,25 @@ impl DiscoveryFlags {
     }
 
     /// Makes the discovery for a member with this name and these advertised URLs.
-    pub(super) fn discovery(&self, name: &str, advertised: &[String]) -> Option<Arc<dyn Discovery>> {
-        let (domain, service) = (self.discovery_srv.clone(), self.discovery_srv_name.clone());
-        let service = Service { kind: ServiceKind::Peer, name: service, domain };
-        let founders = Founders { service, name: name.to_owned(), advertised: advertised.to_vec() };
-        self.is_wanted().then(|| Arc::new(founders) as Arc<dyn Discovery>)
+    pub(super) fn discovery(
+        &self,
+        name: &str,
+        advertised: &[String],
+    ) -> Option<Arc<dyn Discovery>> {
+        let domain = self.discovery_srv.clone();
+        let service = self.discovery_srv_name.clone();
+        let service = Service {
+            kind: ServiceKind::Peer,
+            name: service,
+            domain,
+        };
+        let founders = Founders {
+            service,
+            name: name.to_owned(),
+            advertised: advertised.to_vec(),
+        };
+        self.is_wanted()
+            .then(|| Arc::new(founders) as Arc<dyn Discovery>)
     }
 }
 
@@ -50,7 +76,9 @@ struct Founders {
 }
 
 impl Discovery for Founders {
-    fn members(&self) -> std::pin::Pin<Box<dyn Future<Output = Result<Members, String>> + Send + '_>> {
+    fn members(
+        &self,
+    ) -> std::pin::Pin<Box<dyn Future<Output = Result<Members, String>> + Send + '_>> {
         Box::pin(async {
             let resolver = Resolver::of_machine().map_err(|error| error.to_string())?;
             self.found_by(&resolver).await
@@ -64,30 +92,53 @@ impl Founders {
         for url in &self.advertised {
             own.extend(places(url).await);
         }
-        let mut numbers = (0..).map(|number: u32| number.to_string()).filter(|number| *number != self.name);
+        let mut numbers = (0..)
+            .map(|number: u32| number.to_string())
+            .filter(|number| *number != self.name);
         let mut members = Members::new();
         for (scheme, prefix) in [(Scheme::Https, "https://"), (Scheme::Http, "http://")] {
             if !self.advertised.iter().any(|url| url.starts_with(prefix)) {
                 continue;
             }
-            for url in resolver.urls(&self.service, scheme).await.map_err(|error| error.to_string())? {
-                let is_own = self.advertised.contains(&url) || !own.is_disjoint(&places(&url).await);
-                let name = if is_own { Some(self.name.clone()) } else { numbers.next() };
-                members.entry(name.unwrap_or_default()).or_default().push(url);
+            for url in resolver
+                .urls(&self.service, scheme)
+                .await
+                .map_err(|error| error.to_string())?
+            {
+                let is_own =
+                    self.advertised.contains(&url) || !own.is_disjoint(&places(&url).await);
+                let name = if is_own {
+                    Some(self.name.clone())
+                } else {
+                    numbers.next()
+                };
+                members
+                    .entry(name.unwrap_or_default())
+                    .or_default()
+                    .push(url);
             }
         }
         if members.contains_key(&self.name) {
             return Ok(members);
         }
-        let (found, advertised) = (members.into_values().flatten().collect::<Vec<_>>(), self.advertised.join(","));
-        Err(format!("none of its records leads to this member: {advertised} is not among {:?}", found.join(",")))
+        let found = members.into_values().flatten().collect::<Vec<_>>();
+        let advertised = self.advertised.join(",");
+        Err(format!(
+            "none of its records leads to this member: {advertised} is not among {:?}",
+            found.join(",")
+        ))
     }
 }
 
 /// Resolves the addresses of a URL. Empty if its host has no address yet.
 async fn places(url: &str) -> BTreeSet<SocketAddr> {
-    let Ok(url) = Url::parse(url) else { return BTreeSet::new() };
-    tokio::net::lookup_host((url.bare_host(), url.port)).await.map(Iterator::collect).unwrap_or_default()
+    let Ok(url) = Url::parse(url) else {
+        return BTreeSet::new();
+    };
+    tokio::net::lookup_host((url.bare_host(), url.port))
+        .await
+        .map(Iterator::collect)
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -102,27 +153,55 @@ mod tests {
             ("_etcd-server._tcp.example.test", 0, "127.0.0.2", 2380),
             ("_etcd-server._tcp.example.test", 1, "localhost", 2380),
             ("_etcd-server._tcp.example.test", 2, "127.0.0.3", 2380),
-            ("_etcd-server-ssl-blue._tcp.example.test", 0, "localhost", 2380),
+            (
+                "_etcd-server-ssl-blue._tcp.example.test",
+                0,
+                "localhost",
+                2380,
+            ),
         ]);
         let resolver = Resolver::at(server.await);
         let found = async |service: &str, advertised: &str| {
-            let service =
-                Service { kind: ServiceKind::Peer, name: service.to_owned(), domain: "example.test".to_owned() };
-            let founders = Founders { service, name: "1".to_owned(), advertised: vec![advertised.to_owned()] };
+            let service = Service {
+                kind: ServiceKind::Peer,
+                name: service.to_owned(),
+                domain: "example.test".to_owned(),
+            };
+            let founders = Founders {
+                service,
+                name: "1".to_owned(),
+                advertised: vec![advertised.to_owned()],
+            };
             founders.found_by(&resolver).await
         };
         let members = |members: &[(&str, &str)]| {
-            Ok(members.iter().map(|(name, url)| ((*name).to_owned(), vec![(*url).to_owned()])).collect::<Members>())
+            Ok(members
+                .iter()
+                .map(|(name, url)| ((*name).to_owned(), vec![(*url).to_owned()]))
+                .collect::<Members>())
         };
-        let [two, local, three] = ["127.0.0.2", "localhost", "127.0.0.3"].map(|host| format!("http://{host}:2380"));
+        let [two, local, three] =
+            ["127.0.0.2", "localhost", "127.0.0.3"].map(|host| format!("http://{host}:2380"));
         let by_address = found("", "http://127.0.0.1:2380").await;
-        assert_eq!(by_address, members(&[("0", &two), ("1", &local), ("2", &three)]));
-        assert_eq!(found("", &three).await, members(&[("0", &two), ("2", &local), ("1", &three)]));
+        assert_eq!(
+            by_address,
+            members(&[("0", &two), ("1", &local), ("2", &three)])
+        );
+        assert_eq!(
+            found("", &three).await,
+            members(&[("0", &two), ("2", &local), ("1", &three)])
+        );
         let secured = found("blue", "https://127.0.0.1:2380").await;
         assert_eq!(secured, members(&[("1", "https://localhost:2380")]));
         let nobody = found("", "http://127.0.0.9:2380").await.unwrap_err();
-        assert!(nobody.contains("none of its records leads to this member: http://127.0.0.9:2380"), "{nobody}");
+        assert!(
+            nobody.contains("none of its records leads to this member: http://127.0.0.9:2380"),
+            "{nobody}"
+        );
         let nothing = found("", "https://127.0.0.1:2380").await.unwrap_err();
-        assert_eq!(nothing, "lookup _etcd-server-ssl._tcp.example.test: no such host");
+        assert_eq!(
+            nothing,
+            "lookup _etcd-server-ssl._tcp.example.test: no such host"
+        );
     }
 }

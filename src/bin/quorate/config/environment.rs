@@ -1,4 +1,5 @@
-//! Environment variables for flags: `ETCD_…` or `QUORATE_…` for each flag, and `ETCD_EXPERIMENTAL_…` for the names that some flags had in etcd 3.5.
+//! Environment variables for flags: `ETCD_…` or `QUORATE_…` for each flag, and
+//! `ETCD_EXPERIMENTAL_…` for the names that some flags had in etcd 3.5.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -21,24 +22,35 @@ pub(crate) type Variables = BTreeMap<String, String>;
 /// # Errors
 ///
 /// A value is not valid UTF-8.
-pub(crate) fn variables(variables: impl Iterator<Item = (OsString, OsString)>) -> Result<Variables> {
+pub(crate) fn variables(
+    variables: impl Iterator<Item = (OsString, OsString)>,
+) -> Result<Variables> {
     let named = variables.filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
     let own = named.filter(|(name, _)| PREFIXES.iter().any(|prefix| name.starts_with(prefix)));
     own.map(|(name, value)| {
-        let value = value.into_string().map_err(|_| anyhow!("{name} is not valid UTF-8"))?;
+        let value = value
+            .into_string()
+            .map_err(|_| anyhow!("{name} is not valid UTF-8"))?;
         Ok((name, value))
     })
     .collect()
 }
 
-/// Converts variables to flags, except flags that the command line has. If both names of a flag are set, the newer one counts.
+/// Converts variables to flags, except flags that the command line has. If both names of a flag are
+/// set, the newer one counts.
 pub(crate) fn of_environment(variables: &Variables, command_line: &ArgMatches) -> Vec<OsString> {
     let command = Cli::command();
-    let is_given = |flag: &Arg| command_line.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine);
+    let is_given = |flag: &Arg| {
+        command_line.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine)
+    };
     let flags = command.get_arguments().filter(|flag| !is_given(flag));
     let said = flags.filter_map(|flag| {
-        let texts = names(flag).into_iter().filter_map(|name| variables.get(&name));
-        let value = texts.map(|text| go_flags::value(flag, text)).find(|value| !value.is_empty())?;
+        let texts = names(flag)
+            .into_iter()
+            .filter_map(|name| variables.get(&name));
+        let value = texts
+            .map(|text| go_flags::value(flag, text))
+            .find(|value| !value.is_empty())?;
         Some(format!("--{}={value}", flag.get_long()?).into())
     });
     said.collect()
@@ -46,15 +58,22 @@ pub(crate) fn of_environment(variables: &Variables, command_line: &ArgMatches) -
 
 /// Whether a flag reads this variable.
 pub(crate) fn is_known_variable(variable: &str) -> bool {
-    Cli::command().get_arguments().any(|flag| names(flag).iter().any(|name| name == variable))
+    Cli::command()
+        .get_arguments()
+        .any(|flag| names(flag).iter().any(|name| name == variable))
 }
 
 /// Returns the names of a flag's variables, the newest first.
 fn names(flag: &Arg) -> Vec<String> {
-    let Some(current) = flag.get_env() else { return Vec::new() };
+    let Some(current) = flag.get_env() else {
+        return Vec::new();
+    };
     let former = flag.get_all_aliases().unwrap_or_default().into_iter();
-    let former = former.map(|alias| format!("ETCD_{}", alias.to_ascii_uppercase().replace('-', "_")));
-    std::iter::once(current.to_string_lossy().into_owned()).chain(former).collect()
+    let former =
+        former.map(|alias| format!("ETCD_{}", alias.to_ascii_uppercase().replace('-', "_")));
+    std::iter::once(current.to_string_lossy().into_owned())
+        .chain(former)
+        .collect()
 }
 
 #[cfg(test)]
@@ -64,8 +83,13 @@ mod tests {
     #[test]
     fn a_former_name_counts_unless_a_newer_one_or_a_flag_says_it() {
         let of = |given: &[(&str, &str)], arguments: &[&str]| {
-            let given = given.iter().map(|(name, value)| ((*name).into(), (*value).into()));
-            of_environment(&variables(given).unwrap(), &Cli::command().get_matches_from(arguments))
+            let given = given
+                .iter()
+                .map(|(name, value)| ((*name).into(), (*value).into()));
+            of_environment(
+                &variables(given).unwrap(),
+                &Cli::command().get_matches_from(arguments),
+            )
         };
         let former = ("ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL", "1s");
         let newer = ("ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL", "2s");
@@ -73,10 +97,26 @@ mod tests {
             of(&[former, ("ETCD_NO_SUCH", "x"), ("PATH", "/bin")], &["q"]),
             ["--watch-progress-notify-interval=1s"]
         );
-        assert_eq!(of(&[former, newer], &["q"]), ["--watch-progress-notify-interval=2s"]);
-        assert_eq!(of(&[former, (newer.0, "")], &["q"]), ["--watch-progress-notify-interval=1s"]);
-        assert!(of(&[former, newer], &["q", "--watch-progress-notify-interval=3s"]).is_empty());
-        assert!(is_known_variable(former.0) && !is_known_variable("ETCD_NO_SUCH") && !is_known_variable("PATH"));
+        assert_eq!(
+            of(&[former, newer], &["q"]),
+            ["--watch-progress-notify-interval=2s"]
+        );
+        assert_eq!(
+            of(&[former, (newer.0, "")], &["q"]),
+            ["--watch-progress-notify-interval=1s"]
+        );
+        assert!(
+            of(
+                &[former, newer],
+                &["q", "--watch-progress-notify-interval=3s"]
+            )
+            .is_empty()
+        );
+        assert!(
+            is_known_variable(former.0)
+                && !is_known_variable("ETCD_NO_SUCH")
+                && !is_known_variable("PATH")
+        );
     }
 
     #[test]
@@ -85,6 +125,10 @@ mod tests {
         let bytes = || OsString::from_vec(vec![0xff]);
         let refused = variables([("ETCD_DATA_DIR".into(), bytes())].into_iter()).unwrap_err();
         assert_eq!(refused.to_string(), "ETCD_DATA_DIR is not valid UTF-8");
-        assert!(variables([("OTHER".into(), bytes()), (bytes(), "".into())].into_iter()).unwrap().is_empty());
+        assert!(
+            variables([("OTHER".into(), bytes()), (bytes(), "".into())].into_iter())
+                .unwrap()
+                .is_empty()
+        );
     }
 }

@@ -1,7 +1,9 @@
-//! Settings file in etcd's format: YAML with the names of flags as keys, and separate sections for TLS.
+//! Settings file in etcd's format: YAML with the names of flags as keys, and separate sections for
+//! TLS.
 //!
-//! etcd ignores flags and the environment if there is a file. Here, flags and the environment override the file. A setting in the file gets a warning
-//! if it is overridden or unknown. etcd silently ignores unknown settings.
+//! etcd ignores flags and the environment if there is a file. Here, flags and the environment
+//! override the file. A setting in the file gets a warning if it is overridden or unknown. etcd
+//! silently ignores unknown settings.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -47,8 +49,12 @@ const SECTIONS: &[(&str, &[(&str, &str)])] = &[
 ];
 
 /// Settings that are durations. In a file, a number without a unit means nanoseconds.
-const DURATIONS: &[&str] =
-    &["corrupt-check-time", "grpc-keepalive-interval", "grpc-keepalive-timeout", "watch-progress-notify-interval"];
+const DURATIONS: &[&str] = &[
+    "corrupt-check-time",
+    "grpc-keepalive-interval",
+    "grpc-keepalive-timeout",
+    "watch-progress-notify-interval",
+];
 
 /// Warnings for settings in the file that have no effect.
 pub(crate) type WithoutEffect = Vec<String>;
@@ -63,8 +69,10 @@ pub(crate) fn with_file(
     matches: &ArgMatches,
     path: &Path,
 ) -> Result<(Vec<OsString>, WithoutEffect)> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let Settings { named, unknown } = settings(&text).with_context(|| path.display().to_string())?;
+    let text =
+        std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let Settings { named, unknown } =
+        settings(&text).with_context(|| path.display().to_string())?;
     let flags = Cli::command();
     let mut arguments = arguments;
     let mut without_effect = WithoutEffect::new();
@@ -111,11 +119,18 @@ fn settings(text: &str) -> Result<Settings> {
     Ok(settings)
 }
 
-fn add_section(section: &str, names: &[(&str, &str)], value: Value, settings: &mut Settings) -> Result<()> {
+fn add_section(
+    section: &str,
+    names: &[(&str, &str)],
+    value: Value,
+    settings: &mut Settings,
+) -> Result<()> {
     let entries = match value {
         Value::Null => return Ok(()),
         Value::Object(entries) => entries,
-        Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => bail!("{section} is not a mapping"),
+        Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => {
+            bail!("{section} is not a mapping")
+        }
     };
     for (name, value) in entries {
         match names.iter().find(|(known, _)| *known == name) {
@@ -131,7 +146,14 @@ fn add(name: String, value: &Value, named: &mut BTreeMap<String, String>) -> Res
         return Ok(());
     };
     let is_nanoseconds = value.is_number() && DURATIONS.contains(&name.as_str());
-    named.insert(name, if is_nanoseconds { format!("{text}ns") } else { text });
+    named.insert(
+        name,
+        if is_nanoseconds {
+            format!("{text}ns")
+        } else {
+            text
+        },
+    );
     Ok(())
 }
 
@@ -143,7 +165,9 @@ fn text_of(value: &Value) -> Result<Option<String>> {
         Value::Number(value) => value.to_string(),
         Value::String(value) => value.clone(),
         Value::Array(values) => {
-            let parts = values.iter().map(|value| text_of(value).map(Option::unwrap_or_default));
+            let parts = values
+                .iter()
+                .map(|value| text_of(value).map(Option::unwrap_or_default));
             parts.collect::<Result<Vec<_>>>()?.join(",")
         }
         Value::Object(_) => bail!("it is a mapping"),
@@ -179,16 +203,25 @@ mod tests {
             ("client-cert-auth", "true"),
             ("grpc-keepalive-interval", "5000000000ns"),
             ("heartbeat-interval", "100"),
-            ("listen-client-urls", "http://localhost:2379,http://127.0.0.1:1"),
+            (
+                "listen-client-urls",
+                "http://localhost:2379,http://127.0.0.1:1",
+            ),
             ("log-outputs", "stderr,/tmp/log"),
             ("name", "a"),
             ("peer-cert-file", "p.pem"),
             ("strict-reconfig-check", "false"),
         ];
         let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let expected = Settings { named: expected.into(), unknown: vec!["peer-transport-security.ca".to_owned()] };
+        let expected = Settings {
+            named: expected.into(),
+            unknown: vec!["peer-transport-security.ca".to_owned()],
+        };
         assert_eq!(settings(text).expect("a file"), expected);
-        assert_eq!(settings("# nothing\n").expect("an empty file"), Settings::default());
+        assert_eq!(
+            settings("# nothing\n").expect("an empty file"),
+            Settings::default()
+        );
     }
 
     #[test]
@@ -210,9 +243,18 @@ mod tests {
         let good = "name: 'a'\ndata-dir:\nlisten-client-urls: http://localhost:2379\nlog-outputs: [stderr, \"x\"]\n\
             grpc-keepalive-interval: 5000000000\nclient-transport-security:\n  cert-file: c.pem\n  client-cert-auth: true\n";
         let anchors = "a: &a {b: [1, ~, 2.5]}\nc: *a\n? |\n  d\n: >-\n  e\n--- !!map\nf: 0x1F\n";
-        fuzz::run("files of settings", vec![good.into(), anchors.into()], |input| {
-            let Ok(text) = std::str::from_utf8(input) else { return "not text".to_owned() };
-            settings(text).map_or_else(|error| format!("{error:#}"), |settings| format!("{:?}", settings.named.keys()))
-        });
+        fuzz::run(
+            "files of settings",
+            vec![good.into(), anchors.into()],
+            |input| {
+                let Ok(text) = std::str::from_utf8(input) else {
+                    return "not text".to_owned();
+                };
+                settings(text).map_or_else(
+                    |error| format!("{error:#}"),
+                    |settings| format!("{:?}", settings.named.keys()),
+                )
+            },
+        );
     }
 }

@@ -1,7 +1,8 @@
-//! Converts the values of flags from the forms that Go's flag package accepts to those that clap accepts.
+//! Converts the values of flags from the forms that Go's flag package accepts to those that clap
+//! accepts.
 //!
-//! All values from the command line, the environment and the settings file are converted here, and nowhere else. An empty value counts as absent, as
-//! in etcd's environment.
+//! All values from the command line, the environment and the settings file are converted here, and
+//! nowhere else. An empty value counts as absent, as in etcd's environment.
 
 use std::any::TypeId;
 
@@ -10,10 +11,17 @@ use clap::{Arg, ArgAction, Command};
 /// Finds a flag of `command` or its subcommands by its current or former name.
 pub(crate) fn find<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     let is_named = |flag: &&Arg| {
-        flag.get_long() == Some(name) || flag.get_all_aliases().is_some_and(|aliases| aliases.contains(&name))
+        flag.get_long() == Some(name)
+            || flag
+                .get_all_aliases()
+                .is_some_and(|aliases| aliases.contains(&name))
     };
     let own = command.get_arguments().find(is_named);
-    own.or_else(|| command.get_subcommands().find_map(|subcommand| find(subcommand, name)))
+    own.or_else(|| {
+        command
+            .get_subcommands()
+            .find_map(|subcommand| find(subcommand, name))
+    })
 }
 
 /// Makes a switch accept a value, as in `--flag=false`. Does not change other flags.
@@ -21,15 +29,27 @@ pub(crate) fn with_optional_value(flag: Arg) -> Arg {
     if !matches!(flag.get_action(), ArgAction::SetTrue) {
         return flag;
     }
-    let flag = if flag.get_default_values().is_empty() { flag.default_value("false") } else { flag };
-    flag.action(ArgAction::Set).num_args(0..=1).require_equals(true).default_missing_value("true")
+    let flag = if flag.get_default_values().is_empty() {
+        flag.default_value("false")
+    } else {
+        flag
+    };
+    flag.action(ArgAction::Set)
+        .num_args(0..=1)
+        .require_equals(true)
+        .default_missing_value("true")
 }
 
 /// Converts a value of `flag` for clap. Empty if `text` has no value.
 pub(crate) fn value(flag: &Arg, text: &str) -> String {
     let text = text.trim();
     match Kind::of(flag) {
-        Kind::List => text.split(',').map(str::trim).filter(|part| !part.is_empty()).collect::<Vec<_>>().join(","),
+        Kind::List => text
+            .split(',')
+            .map(str::trim)
+            .filter(|part| !part.is_empty())
+            .collect::<Vec<_>>()
+            .join(","),
         Kind::Switch => switch(text).to_owned(),
         Kind::Number => number(text).unwrap_or_else(|| text.to_owned()),
         Kind::Text => text.to_owned(),
@@ -51,7 +71,12 @@ enum Kind {
 impl Kind {
     fn of(flag: &Arg) -> Self {
         let parsed = flag.get_value_parser().type_id();
-        let numbers = [TypeId::of::<u32>(), TypeId::of::<u64>(), TypeId::of::<usize>(), TypeId::of::<i64>()];
+        let numbers = [
+            TypeId::of::<u32>(),
+            TypeId::of::<u64>(),
+            TypeId::of::<usize>(),
+            TypeId::of::<i64>(),
+        ];
         if flag.get_value_delimiter() == Some(',') {
             Self::List
         } else if parsed == TypeId::of::<bool>() {
@@ -75,11 +100,17 @@ pub(crate) fn switch(text: &str) -> &str {
 
 /// Converts a number with a prefix such as `0x` or with underscores to decimal digits.
 fn number(text: &str) -> Option<String> {
-    let (sign, digits) = text.strip_prefix('-').map_or(("", text), |digits| ("-", digits));
+    let (sign, digits) = text
+        .strip_prefix('-')
+        .map_or(("", text), |digits| ("-", digits));
     let digits = digits.replace('_', "").to_ascii_lowercase();
-    let based = [("0x", 16), ("0o", 8), ("0b", 2)].into_iter().find_map(|(prefix, base)| {
-        digits.strip_prefix(prefix).map(|digits| u64::from_str_radix(digits, base).map(|number| number.to_string()))
-    });
+    let based = [("0x", 16), ("0o", 8), ("0b", 2)]
+        .into_iter()
+        .find_map(|(prefix, base)| {
+            digits
+                .strip_prefix(prefix)
+                .map(|digits| u64::from_str_radix(digits, base).map(|number| number.to_string()))
+        });
     Some(format!("{sign}{}", based.unwrap_or(Ok(digits)).ok()?))
 }
 
@@ -97,7 +128,11 @@ mod tests {
             ("client-cert-auth", "True", "true"),
             ("client-cert-auth", " 0 ", "false"),
             ("client-cert-auth", "yes", "yes"),
-            ("listen-client-urls", "http://127.0.0.1:1, http://127.0.0.1:2,", "http://127.0.0.1:1,http://127.0.0.1:2"),
+            (
+                "listen-client-urls",
+                "http://127.0.0.1:1, http://127.0.0.1:2,",
+                "http://127.0.0.1:1,http://127.0.0.1:2",
+            ),
             ("initial-cluster", ",a=http://a:1,,", "a=http://a:1"),
             ("cors", " , ", ""),
             ("quota-backend-bytes", "8_589_934_592", "8589934592"),
@@ -108,7 +143,11 @@ mod tests {
             ("name", " a ", "a"),
             ("skip-hash-check", "T", "true"),
         ] {
-            assert_eq!(value(find(&flags, name).expect(name), text), expected, "--{name}={text}");
+            assert_eq!(
+                value(find(&flags, name).expect(name), text),
+                expected,
+                "--{name}={text}"
+            );
         }
         assert!(find(&flags, "no-such-flag").is_none());
     }

@@ -13,7 +13,8 @@ const REQUEST_OVERHEAD_BYTES: usize = 512 * 1024;
 /// Flags of the port for clients.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct PortFlags {
-    /// Maximum number of HTTP/2 streams per connection, at most 65536. The default means 8192 while authentication is on
+    /// Maximum number of HTTP/2 streams per connection, at most 65536. The default means 8192 while
+    /// authentication is on
     #[arg(long, env = "ETCD_MAX_CONCURRENT_STREAMS", default_value_t = u32::MAX)]
     max_concurrent_streams: u32,
     /// Maximum number of client connections; the process's limit of open files applies too
@@ -22,11 +23,17 @@ pub(crate) struct PortFlags {
     /// Maximum number of client connections per address. 0: unlimited
     #[arg(long, env = "QUORATE_MAX_CONNECTIONS_PER_ADDRESS", default_value_t = 0)]
     max_connections_per_address: usize,
-    /// Maximum number of requests per second from one address; keepalives and releases do not count. 0: unlimited
+    /// Maximum number of requests per second from one address; keepalives and releases do not
+    /// count. 0: unlimited
     #[arg(long, env = "QUORATE_MAX_REQUESTS_PER_SECOND", default_value_t = 0)]
     max_requests_per_second: u32,
-    /// Maximum number of requests per second of one user, while authentication is on; keepalives and releases do not count. 0: unlimited
-    #[arg(long, env = "QUORATE_MAX_REQUESTS_PER_SECOND_PER_USER", default_value_t = 0)]
+    /// Maximum number of requests per second of one user, while authentication is on; keepalives
+    /// and releases do not count. 0: unlimited
+    #[arg(
+        long,
+        env = "QUORATE_MAX_REQUESTS_PER_SECOND_PER_USER",
+        default_value_t = 0
+    )]
     max_requests_per_second_per_user: u32,
     /// Idle time after which a client's connection is pinged
     #[arg(long, env = "ETCD_GRPC_KEEPALIVE_INTERVAL", default_value = "2h")]
@@ -37,11 +44,13 @@ pub(crate) struct PortFlags {
     /// Serves etcd's API as JSON below /v3/
     #[arg(long, env = "ETCD_ENABLE_GRPC_GATEWAY", default_value_t = true)]
     enable_grpc_gateway: bool,
-    /// Sites whose web pages may send HTTP requests; other sites are refused, also with the default `*`
+    /// Sites whose web pages may send HTTP requests; other sites are refused, also with the default
+    /// `*`
     #[arg(long, env = "ETCD_CORS", value_delimiter = ',', action = ArgAction::Set, default_value = "*")]
     cors: Vec<String>,
-    /// Host names that HTTP clients without TLS may use for this member. While authentication is off, browsers may use only listed names, names in
-    /// the advertised client URLs, localhost and IP addresses, also with the default `*`
+    /// Host names that HTTP clients without TLS may use for this member. While authentication is
+    /// off, browsers may use only listed names, names in the advertised client URLs, localhost and
+    /// IP addresses, also with the default `*`
     #[arg(long, env = "ETCD_HOST_WHITELIST", value_delimiter = ',', action = ArgAction::Set, default_value = "*")]
     host_whitelist: Vec<String>,
 }
@@ -53,7 +62,10 @@ impl PortFlags {
     ///
     /// One sentence with the flag and its defect.
     pub(super) fn options(&self, request_bytes_max: usize) -> Result<Options> {
-        ensure!(self.max_connections > 0, "--max-connections must be above 0");
+        ensure!(
+            self.max_connections > 0,
+            "--max-connections must be above 0"
+        );
         Ok(Options {
             message_bytes_max: request_bytes_max.saturating_add(REQUEST_OVERHEAD_BYTES),
             max_concurrent_streams: self.max_concurrent_streams,
@@ -64,8 +76,10 @@ impl PortFlags {
             },
             requests_per_second: NonZeroU32::new(self.max_requests_per_second),
             requests_per_second_per_user: NonZeroU32::new(self.max_requests_per_second_per_user),
-            ping_after: go_duration(&self.grpc_keepalive_interval).context("--grpc-keepalive-interval")?,
-            ping_timeout: go_duration(&self.grpc_keepalive_timeout).context("--grpc-keepalive-timeout")?,
+            ping_after: go_duration(&self.grpc_keepalive_interval)
+                .context("--grpc-keepalive-interval")?,
+            ping_timeout: go_duration(&self.grpc_keepalive_timeout)
+                .context("--grpc-keepalive-timeout")?,
             serves_gateway: self.enable_grpc_gateway,
             hosts: Names::of(&self.host_whitelist),
             origins: Names::of(&self.cors),

@@ -38,17 +38,33 @@ impl ServerFlags {
     ///
     /// One sentence with the flag, its defect, and the valid values.
     pub(crate) fn settings(&self) -> Result<Settings> {
-        ensure!(!self.name.is_empty() && !self.name.contains(['=', ',']), "--name must be set and hold no '=' or ','");
+        ensure!(
+            !self.name.is_empty() && !self.name.contains(['=', ',']),
+            "--name must be set and hold no '=' or ','"
+        );
         self.check_timing()?;
         ensure!(self.snapshot_count > 0, "--snapshot-count must be above 0");
-        ensure!(self.snapshot_catchup_entries > 0, "--snapshot-catchup-entries must be above 0");
+        ensure!(
+            self.snapshot_catchup_entries > 0,
+            "--snapshot-catchup-entries must be above 0"
+        );
         ensure!(self.max_txn_ops > 0, "--max-txn-ops must be above 0");
-        ensure!(self.max_request_bytes > 0, "--max-request-bytes must be above 0");
+        ensure!(
+            self.max_request_bytes > 0,
+            "--max-request-bytes must be above 0"
+        );
         let listen = self.listen()?;
-        for url in self.advertise_client_urls.iter().filter(|url| unix_path(url).is_none()) {
+        for url in self
+            .advertise_client_urls
+            .iter()
+            .filter(|url| unix_path(url).is_none())
+        {
             Url::parse(url).with_context(|| format!("--advertise-client-urls: {url:?}"))?;
         }
-        let data_dir = self.data_dir.clone().unwrap_or_else(|| format!("{}.quorate", self.name).into());
+        let data_dir = self
+            .data_dir
+            .clone()
+            .unwrap_or_else(|| format!("{}.quorate", self.name).into());
         let (peer_tls, cluster_certificate) = self.peer_tls(&data_dir)?;
         for url in self.peer_urls() {
             check_peer_url(url, peer_tls.is_some())?;
@@ -59,7 +75,9 @@ impl ServerFlags {
             self.tls.check_without_tls()?;
             None
         };
-        let warnings = self.tls.warnings(client_tls.is_some(), self.serves_peers_with_tls())?;
+        let warnings = self
+            .tls
+            .warnings(client_tls.is_some(), self.serves_peers_with_tls())?;
         Ok(Settings {
             node: node::Config {
                 name: self.name.clone(),
@@ -67,7 +85,9 @@ impl ServerFlags {
                 wal_dir: self.wal_dir.clone(),
                 initial_cluster: self.initial_cluster(peer_tls.is_some())?,
                 listens_for_cluster: true,
-                discovery: self.discovery.discovery(&self.name, &self.advertised_peer_urls()),
+                discovery: self
+                    .discovery
+                    .discovery(&self.name, &self.advertised_peer_urls()),
                 peer_urls: self.advertised_peer_urls(),
                 peer_listen: self.peer_listen(),
                 peer_tls,
@@ -77,7 +97,9 @@ impl ServerFlags {
                 snapshot_count: self.snapshot_count,
                 catch_up_entries: self.snapshot_catchup_entries,
                 request_bytes_max: self.max_request_bytes,
-                limits: Limits { txn_ops_max: self.max_txn_ops },
+                limits: Limits {
+                    txn_ops_max: self.max_txn_ops,
+                },
                 auto_compaction: self.auto_compaction()?,
                 watch_progress_interval: go_duration(&self.watch_progress_notify_interval)
                     .context("--watch-progress-notify-interval")?
@@ -115,18 +137,31 @@ impl ServerFlags {
             self.election_timeout,
             self.heartbeat_interval
         );
-        ensure!(self.heartbeat_interval > 0, "--heartbeat-interval must be above 0");
+        ensure!(
+            self.heartbeat_interval > 0,
+            "--heartbeat-interval must be above 0"
+        );
         Ok(())
     }
 
     fn client_urls(&self) -> &[String] {
-        if self.advertise_client_urls.is_empty() { &self.listen_client_urls } else { &self.advertise_client_urls }
+        if self.advertise_client_urls.is_empty() {
+            &self.listen_client_urls
+        } else {
+            &self.advertise_client_urls
+        }
     }
 
-    /// Returns the URLs at which the other members reach this one. If a flag lists the members, they expect etcd's default.
+    /// Returns the URLs at which the other members reach this one. If a flag lists the members,
+    /// they expect etcd's default.
     pub(super) fn advertised_peer_urls(&self) -> Vec<String> {
         let is_address = |url: &&String| !url.contains("//0.0.0.0:") && !url.contains("//[::]:");
-        let listened: Vec<_> = self.listen_peer_urls.iter().filter(is_address).cloned().collect();
+        let listened: Vec<_> = self
+            .listen_peer_urls
+            .iter()
+            .filter(is_address)
+            .cloned()
+            .collect();
         let is_default = self.initial_advertise_peer_urls == [DEFAULT_PEER_URL];
         if is_default && !self.names_members() && !listened.is_empty() {
             return listened;
@@ -135,22 +170,36 @@ impl ServerFlags {
     }
 
     pub(super) fn peer_urls(&self) -> impl Iterator<Item = &String> + Clone {
-        self.listen_peer_urls.iter().chain(&self.initial_advertise_peer_urls)
+        self.listen_peer_urls
+            .iter()
+            .chain(&self.initial_advertise_peer_urls)
     }
 
     /// Whether at least one URL for peers has TLS.
     pub(super) fn serves_peers_with_tls(&self) -> bool {
-        self.listen_peer_urls.iter().any(|url| is_peer_url_secured(url).unwrap_or_default())
+        self.listen_peer_urls
+            .iter()
+            .any(|url| is_peer_url_secured(url).unwrap_or_default())
     }
 
     /// Returns all URLs for clients.
     fn served_urls(&self) -> impl Iterator<Item = &String> + Clone {
-        let http = self.listen_client_http_urls.iter().chain(&self.listen_metrics_urls);
-        self.listen_client_urls.iter().chain(http).chain(&self.advertise_client_urls)
+        let http = self
+            .listen_client_http_urls
+            .iter()
+            .chain(&self.listen_metrics_urls);
+        self.listen_client_urls
+            .iter()
+            .chain(http)
+            .chain(&self.advertise_client_urls)
     }
 
     fn listen(&self) -> Result<Vec<Listen>> {
-        let apis = if self.listen_client_http_urls.is_empty() { ServedApis::Everything } else { ServedApis::Grpc };
+        let apis = if self.listen_client_http_urls.is_empty() {
+            ServedApis::Everything
+        } else {
+            ServedApis::Grpc
+        };
         let mut listen = Vec::new();
         for (urls, apis) in [
             (&self.listen_client_urls, apis),
@@ -158,7 +207,10 @@ impl ServerFlags {
             (&self.listen_metrics_urls, ServedApis::Monitoring),
         ] {
             for url in urls {
-                listen.push(Listen::parse(url, apis).with_context(|| format!("{}: {url:?}", flag_of(apis)))?);
+                listen.push(
+                    Listen::parse(url, apis)
+                        .with_context(|| format!("{}: {url:?}", flag_of(apis)))?,
+                );
             }
         }
         Ok(listen)
@@ -173,13 +225,19 @@ impl ServerFlags {
         match self.auto_compaction_mode {
             CompactionMode::Revision => {
                 let keep = number.with_context(|| {
-                    format!("--auto-compaction-retention {retention:?} is not a number of revisions")
+                    format!(
+                        "--auto-compaction-retention {retention:?} is not a number of revisions"
+                    )
                 })?;
                 Ok(AutoCompaction::Revisions(keep.into()))
             }
             CompactionMode::Periodic => match number {
-                Some(hours) => Ok(AutoCompaction::Periodic(Duration::from_secs(u64::from(hours) * 3600))),
-                None => Ok(AutoCompaction::Periodic(go_duration(retention).context("--auto-compaction-retention")?)),
+                Some(hours) => Ok(AutoCompaction::Periodic(Duration::from_secs(
+                    u64::from(hours) * 3600,
+                ))),
+                None => Ok(AutoCompaction::Periodic(
+                    go_duration(retention).context("--auto-compaction-retention")?,
+                )),
             },
         }
     }

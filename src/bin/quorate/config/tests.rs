@@ -49,18 +49,24 @@ fn settings(flags: &[&str]) -> Result<Settings> {
 }
 
 fn settings_with(flags: &[&str], variables: &Variables) -> Result<Settings> {
-    let words = std::iter::once("quorate").chain(flags.iter().copied()).map(std::ffi::OsString::from);
+    let words = std::iter::once("quorate")
+        .chain(flags.iter().copied())
+        .map(std::ffi::OsString::from);
     let (cli, mut warnings) = crate::config_sources::read(words, variables)?;
     let settings = cli.server.settings()?;
     warnings.extend(settings.warnings);
-    Ok(Settings { warnings, ..settings })
+    Ok(Settings {
+        warnings,
+        ..settings
+    })
 }
 
 /// Reads the settings that a project passes to etcd. `tests/settings/README.md` describes them.
 fn settings_of_project(name: &str) -> Result<Settings> {
     let text = std::fs::read_to_string(format!("tests/settings/{name}.txt"))?;
-    let (variables, flags): (Vec<&str>, Vec<&str>) =
-        text.lines().partition(|line| line.starts_with(char::is_uppercase));
+    let (variables, flags): (Vec<&str>, Vec<&str>) = text
+        .lines()
+        .partition(|line| line.starts_with(char::is_uppercase));
     let variables = variables.iter().filter_map(|line| line.split_once('='));
     let variables = variables.map(|(name, value)| (name.into(), value.into()));
     settings_with(&flags, &super::variables(variables)?)
@@ -81,24 +87,53 @@ fn settings_of_ten_projects_are_accepted() {
         ("openshift", 3, true),
         ("patroni", 2, false),
     ] {
-        let settings = settings_of_project(project).unwrap_or_else(|error| panic!("{project}: {error:#}"));
-        assert_eq!(settings.listen.len(), sockets, "{project}: {:?}", settings.listen);
+        let settings =
+            settings_of_project(project).unwrap_or_else(|error| panic!("{project}: {error:#}"));
+        assert_eq!(
+            settings.listen.len(),
+            sockets,
+            "{project}: {:?}",
+            settings.listen
+        );
         let callers = settings.client_tls.map(|tls| tls.callers);
-        assert_eq!(matches!(callers, Some(::tls::Callers::Certified { .. })), is_certified, "{project}: {callers:?}");
-        let peers = settings.node.peer_tls.is_none_or(|tls| tls.checks_callers());
-        assert!(peers, "{project}: all that have certificates for members want to see them");
+        assert_eq!(
+            matches!(callers, Some(::tls::Callers::Certified { .. })),
+            is_certified,
+            "{project}: {callers:?}"
+        );
+        let peers = settings
+            .node
+            .peer_tls
+            .is_none_or(|tls| tls.checks_callers());
+        assert!(
+            peers,
+            "{project}: all that have certificates for members want to see them"
+        );
     }
 }
 
 #[test]
 fn empty_variables_say_nothing() {
-    let names = ETCDS.split_whitespace().map(|name| format!("ETCD_{}", name.to_ascii_uppercase().replace('-', "_")));
+    let names = ETCDS
+        .split_whitespace()
+        .map(|name| format!("ETCD_{}", name.to_ascii_uppercase().replace('-', "_")));
     let empty: Variables = names.map(|name| (name, String::new())).collect();
-    let [with, without] = [&empty, &Variables::new()].map(|variables| settings_with(&[], variables).unwrap());
+    let [with, without] =
+        [&empty, &Variables::new()].map(|variables| settings_with(&[], variables).unwrap());
     assert_eq!(format!("{with:?}"), format!("{without:?}"));
-    let empty: Vec<String> = ETCDS.split_whitespace().map(|name| format!("--{name}=")).collect();
-    let texts: Vec<&str> = empty.iter().map(String::as_str).filter(|flag| settings(&[flag]).is_ok()).collect();
-    assert!(texts.len() > 60 && texts.contains(&"--trusted-ca-file="), "{texts:?}");
+    let empty: Vec<String> = ETCDS
+        .split_whitespace()
+        .map(|name| format!("--{name}="))
+        .collect();
+    let texts: Vec<&str> = empty
+        .iter()
+        .map(String::as_str)
+        .filter(|flag| settings(&[flag]).is_ok())
+        .collect();
+    assert!(
+        texts.len() > 60 && texts.contains(&"--trusted-ca-file="),
+        "{texts:?}"
+    );
 }
 
 #[test]
@@ -106,25 +141,73 @@ fn settings_without_effect_are_warned_about() {
     let https = "--listen-client-urls=https://127.0.0.1:1";
     let files = ["--cert-file=a", "--key-file=b", "--trusted-ca-file=c"];
     for (flags, warning) in [
-        (&[files[0], files[1]][..], "--cert-file has no effect: clients are served without"),
-        (&[files[2]], "--trusted-ca-file has no effect: clients are served without"),
-        (&["--auto-tls"], "--auto-tls has no effect: clients are served without"),
-        (&[files[0], files[1], "--auto-tls", https], "--auto-tls has no effect: --cert-file"),
-        (&["--peer-cert-file=a", "--peer-key-file=b", "--peer-auto-tls"], "--peer-auto-tls has no effect"),
-        (&["--client-crl-file=a"], "--client-crl-file has no effect: clients are served without"),
-        (&["--peer-client-cert-auth"], "--peer-client-cert-auth has no effect: peers are served without"),
-        (&["--peer-cert-file=a", "--peer-key-file=b", "--peer-client-cert-auth"], "--peer-cert-file has no effect"),
-        (&["--peer-cert-file=a", "--peer-key-file=b", "--peer-crl-file=c"], "--peer-crl-file has no effect"),
-        (&["--cipher-suites=TLS_AES_128_GCM_SHA256"], "TLS_AES_128_GCM_SHA256 has no effect"),
-        (&["--socket-reuse-port=true"], "--socket-reuse-port has no effect"),
+        (
+            &[files[0], files[1]][..],
+            "--cert-file has no effect: clients are served without",
+        ),
+        (
+            &[files[2]],
+            "--trusted-ca-file has no effect: clients are served without",
+        ),
+        (
+            &["--auto-tls"],
+            "--auto-tls has no effect: clients are served without",
+        ),
+        (
+            &[files[0], files[1], "--auto-tls", https],
+            "--auto-tls has no effect: --cert-file",
+        ),
+        (
+            &["--peer-cert-file=a", "--peer-key-file=b", "--peer-auto-tls"],
+            "--peer-auto-tls has no effect",
+        ),
+        (
+            &["--client-crl-file=a"],
+            "--client-crl-file has no effect: clients are served without",
+        ),
+        (
+            &["--peer-client-cert-auth"],
+            "--peer-client-cert-auth has no effect: peers are served without",
+        ),
+        (
+            &[
+                "--peer-cert-file=a",
+                "--peer-key-file=b",
+                "--peer-client-cert-auth",
+            ],
+            "--peer-cert-file has no effect",
+        ),
+        (
+            &[
+                "--peer-cert-file=a",
+                "--peer-key-file=b",
+                "--peer-crl-file=c",
+            ],
+            "--peer-crl-file has no effect",
+        ),
+        (
+            &["--cipher-suites=TLS_AES_128_GCM_SHA256"],
+            "TLS_AES_128_GCM_SHA256 has no effect",
+        ),
+        (
+            &["--socket-reuse-port=true"],
+            "--socket-reuse-port has no effect",
+        ),
     ] {
         let warnings = settings(flags).unwrap().warnings;
-        assert!(warnings.iter().any(|text| text.contains(warning)), "{flags:?}: {warnings:?}");
+        assert!(
+            warnings.iter().any(|text| text.contains(warning)),
+            "{flags:?}: {warnings:?}"
+        );
     }
 }
 
 fn addresses(settings: &Settings) -> Vec<String> {
-    settings.listen.iter().map(|listen| listen.place.to_string()).collect()
+    settings
+        .listen
+        .iter()
+        .map(|listen| listen.place.to_string())
+        .collect()
 }
 
 fn refusal(flags: &[&str]) -> String {
@@ -137,26 +220,45 @@ fn no_flag_is_a_single_member_on_loopback() {
     assert_eq!(addresses(&settings), ["127.0.0.1:2379"]);
     assert_eq!(settings.client_tls, None);
     assert_eq!(settings.node.data_dir, PathBuf::from("default.quorate"));
-    assert_eq!(settings.node.initial_cluster.members["default"], ["http://localhost:2380"]);
-    assert_eq!(settings.node.peer_listen, PeerListen::IfFree(vec!["http://localhost:2380".to_owned()]));
+    assert_eq!(
+        settings.node.initial_cluster.members["default"],
+        ["http://localhost:2380"]
+    );
+    assert_eq!(
+        settings.node.peer_listen,
+        PeerListen::IfFree(vec!["http://localhost:2380".to_owned()])
+    );
     assert_eq!(settings.node.auto_compaction, AutoCompaction::Off);
     assert_eq!(settings.node.client_urls, ["http://localhost:2379"]);
 }
 
 #[test]
 fn sockets_of_the_file_system_are_named_as_etcd_names_them() {
-    let flags =
-        ["--listen-client-urls=unix://localhost:2,unixs:///run/q.sock", "--advertise-client-urls=unix:///run/q"];
+    let flags = [
+        "--listen-client-urls=unix://localhost:2,unixs:///run/q.sock",
+        "--advertise-client-urls=unix:///run/q",
+    ];
     let settings = settings(&[&flags[..], &["--cert-file=a", "--key-file=b"]].concat()).unwrap();
     assert_eq!(addresses(&settings), ["localhost:2", "/run/q.sock"]);
-    assert_eq!(settings.listen.iter().map(|listen| listen.is_tls).collect::<Vec<_>>(), [false, true]);
+    assert_eq!(
+        settings
+            .listen
+            .iter()
+            .map(|listen| listen.is_tls)
+            .collect::<Vec<_>>(),
+        [false, true]
+    );
     assert_eq!(settings.node.client_urls, ["unix:///run/q"]);
     assert!(refusal(&["--listen-client-urls=unix://"]).contains("the path is missing"));
 }
 
 #[test]
 fn what_is_advertised_need_not_be_what_is_listened_on() {
-    let flags = ["--listen-client-urls=http://127.0.0.1:1,http://[::1]:2", "--advertise-client-urls", "http://host:1"];
+    let flags = [
+        "--listen-client-urls=http://127.0.0.1:1,http://[::1]:2",
+        "--advertise-client-urls",
+        "http://host:1",
+    ];
     let settings = settings(&flags).unwrap();
     assert_eq!(addresses(&settings), ["127.0.0.1:1", "[::1]:2"]);
     assert_eq!(settings.node.client_urls, ["http://host:1"]);
@@ -164,28 +266,54 @@ fn what_is_advertised_need_not_be_what_is_listened_on() {
 
 #[test]
 fn of_a_flag_given_twice_the_last_value_counts() {
-    let first =
-        ["--name=a", "--listen-client-urls=http://127.0.0.1:1,http://127.0.0.1:2", "--strict-reconfig-check=false"];
-    let last = ["--name=b", "--listen-client-urls=http://127.0.0.1:3,http://127.0.0.1:4", "--strict-reconfig-check"];
+    let first = [
+        "--name=a",
+        "--listen-client-urls=http://127.0.0.1:1,http://127.0.0.1:2",
+        "--strict-reconfig-check=false",
+    ];
+    let last = [
+        "--name=b",
+        "--listen-client-urls=http://127.0.0.1:3,http://127.0.0.1:4",
+        "--strict-reconfig-check",
+    ];
     let settings = settings(&[first, last].concat()).unwrap();
     assert_eq!(addresses(&settings), ["127.0.0.1:3", "127.0.0.1:4"]);
-    assert_eq!((settings.node.name.as_str(), settings.node.strict_reconfig_check), ("b", true));
+    assert_eq!(
+        (
+            settings.node.name.as_str(),
+            settings.node.strict_reconfig_check
+        ),
+        ("b", true)
+    );
 }
 
 #[test]
 fn gates_given_twice_add_up_as_etcds_do() {
-    let flags = ["--feature-gates=InitialCorruptCheck=true", "--feature-gates=CompactHashCheck=true"];
+    let flags = [
+        "--feature-gates=InitialCorruptCheck=true",
+        "--feature-gates=CompactHashCheck=true",
+    ];
     let upkeep = settings(&flags).unwrap().node.upkeep;
     assert!(upkeep.checks_at_start && upkeep.corrupt_check_interval.is_some());
 }
 
 #[test]
 fn authentication_is_set_up_in_etcds_words() {
-    assert_eq!(settings(&[]).unwrap().node.auth, node::AuthConfig::default());
-    let flags = ["--auth-token=jwt,sign-method=HS256,priv-key=/secret", "--auth-token-ttl=60", "--bcrypt-cost=12"];
+    assert_eq!(
+        settings(&[]).unwrap().node.auth,
+        node::AuthConfig::default()
+    );
+    let flags = [
+        "--auth-token=jwt,sign-method=HS256,priv-key=/secret",
+        "--auth-token-ttl=60",
+        "--bcrypt-cost=12",
+    ];
     let auth = settings(&flags).unwrap().node.auth;
     assert!(matches!(auth.tokens, node::TokenKind::Jwt(_)));
-    assert_eq!((auth.simple_ttl, auth.bcrypt_cost), (Duration::from_secs(60), "12".parse().unwrap()));
+    assert_eq!(
+        (auth.simple_ttl, auth.bcrypt_cost),
+        (Duration::from_secs(60), "12".parse().unwrap())
+    );
     assert!(refusal(&["--auth-token=jwt"]).contains("sign-method"));
     assert!(refusal(&["--auth-token=magic"]).contains("is no kind of token"));
     assert!(refusal(&["--auth-token=jwt,sign-method=none"]).contains("is no sign-method"));
@@ -197,40 +325,91 @@ fn authentication_is_set_up_in_etcds_words() {
 fn retention_is_hours_a_duration_or_revisions() {
     let mode = |flags: &[&str]| settings(flags).unwrap().node.auto_compaction;
     let hour = Duration::from_secs(3600);
-    assert_eq!(mode(&["--auto-compaction-retention=2"]), AutoCompaction::Periodic(2 * hour));
-    assert_eq!(mode(&["--auto-compaction-retention=1h30m"]), AutoCompaction::Periodic(hour + hour / 2));
-    assert_eq!(mode(&["--auto-compaction-retention=1.5h"]), AutoCompaction::Periodic(hour + hour / 2));
-    assert_eq!(mode(&["--auto-compaction-retention=0s"]), AutoCompaction::Off);
-    let revisions = ["--auto-compaction-mode=revision", "--auto-compaction-retention=1000"];
+    assert_eq!(
+        mode(&["--auto-compaction-retention=2"]),
+        AutoCompaction::Periodic(2 * hour)
+    );
+    assert_eq!(
+        mode(&["--auto-compaction-retention=1h30m"]),
+        AutoCompaction::Periodic(hour + hour / 2)
+    );
+    assert_eq!(
+        mode(&["--auto-compaction-retention=1.5h"]),
+        AutoCompaction::Periodic(hour + hour / 2)
+    );
+    assert_eq!(
+        mode(&["--auto-compaction-retention=0s"]),
+        AutoCompaction::Off
+    );
+    let revisions = [
+        "--auto-compaction-mode=revision",
+        "--auto-compaction-retention=1000",
+    ];
     assert_eq!(mode(&revisions), AutoCompaction::Revisions(1000));
 }
 
 #[test]
 fn a_cluster_is_a_list_of_names_and_urls() {
-    let flags =
-        ["--name=a", "--initial-cluster=a=http://a:1,b=http://b:1,a=http://a:2", "--initial-cluster-state=existing"];
+    let flags = [
+        "--name=a",
+        "--initial-cluster=a=http://a:1,b=http://b:1,a=http://a:2",
+        "--initial-cluster-state=existing",
+    ];
     let node = settings(&flags).unwrap().node;
-    assert_eq!(node.initial_cluster.members["a"], ["http://a:1", "http://a:2"]);
+    assert_eq!(
+        node.initial_cluster.members["a"],
+        ["http://a:1", "http://a:2"]
+    );
     assert_eq!(node.initial_cluster.members["b"], ["http://b:1"]);
     assert_eq!(node.initial_cluster.state, node::ClusterState::Existing);
-    assert_eq!(node.peer_listen, PeerListen::At(vec!["http://localhost:2380".to_owned()]));
+    assert_eq!(
+        node.peer_listen,
+        PeerListen::At(vec!["http://localhost:2380".to_owned()])
+    );
     assert!(node.strict_reconfig_check);
-    assert!(!settings(&["--strict-reconfig-check=false"]).unwrap().node.strict_reconfig_check);
-    assert!(settings(&["--strict-reconfig-check"]).unwrap().node.strict_reconfig_check);
+    assert!(
+        !settings(&["--strict-reconfig-check=false"])
+            .unwrap()
+            .node
+            .strict_reconfig_check
+    );
+    assert!(
+        settings(&["--strict-reconfig-check"])
+            .unwrap()
+            .node
+            .strict_reconfig_check
+    );
 }
 
 #[test]
 fn a_member_on_another_port_tells_the_others_that_port() {
     let advertised = |flags: &[&str]| settings(flags).unwrap().node.peer_urls;
-    assert_eq!(advertised(&["--listen-peer-urls=http://127.0.0.1:4380"]), ["http://127.0.0.1:4380"]);
-    assert_eq!(advertised(&["--listen-peer-urls=http://0.0.0.0:4380"]), ["http://localhost:2380"]);
-    let listed = ["--listen-peer-urls=http://127.0.0.1:2380", "--initial-cluster=default=http://localhost:2380"];
-    assert_eq!(advertised(&listed), ["http://localhost:2380"], "as the list has it");
+    assert_eq!(
+        advertised(&["--listen-peer-urls=http://127.0.0.1:4380"]),
+        ["http://127.0.0.1:4380"]
+    );
+    assert_eq!(
+        advertised(&["--listen-peer-urls=http://0.0.0.0:4380"]),
+        ["http://localhost:2380"]
+    );
+    let listed = [
+        "--listen-peer-urls=http://127.0.0.1:2380",
+        "--initial-cluster=default=http://localhost:2380",
+    ];
+    assert_eq!(
+        advertised(&listed),
+        ["http://localhost:2380"],
+        "as the list has it"
+    );
 }
 
 #[test]
 fn a_cluster_of_one_may_be_spelled_out() {
-    let flags = ["--name=a", "--initial-cluster=a=http://h:1", "--initial-advertise-peer-urls=http://h:1"];
+    let flags = [
+        "--name=a",
+        "--initial-cluster=a=http://h:1",
+        "--initial-advertise-peer-urls=http://h:1",
+    ];
     assert!(settings(&flags).is_ok());
 }
 
@@ -239,26 +418,48 @@ fn http_is_open_as_etcds_unless_it_is_told() {
     let api = |flags: &[&str]| settings(flags).unwrap().api;
     let open = api(&[]);
     assert!(open.serves_gateway);
-    assert_eq!((open.hosts, open.origins), (api::Names::Any, api::Names::Any));
-    let closed = api(&["--enable-grpc-gateway=false", "--cors=https://a,https://b", "--host-whitelist", "a"]);
+    assert_eq!(
+        (open.hosts, open.origins),
+        (api::Names::Any, api::Names::Any)
+    );
+    let closed = api(&[
+        "--enable-grpc-gateway=false",
+        "--cors=https://a,https://b",
+        "--host-whitelist",
+        "a",
+    ]);
     assert!(!closed.serves_gateway);
     assert_eq!(closed.hosts, api::Names::of(&["a".to_owned()]));
-    assert_eq!(closed.origins, api::Names::of(&["https://b".to_owned(), "https://a".to_owned()]));
+    assert_eq!(
+        closed.origins,
+        api::Names::of(&["https://b".to_owned(), "https://a".to_owned()])
+    );
 }
 
 #[test]
 fn sockets_of_their_own_serve_parts() {
     use api::ServedApis;
     let offers = |flags: &[&str]| -> Vec<_> {
-        settings(flags).unwrap().listen.iter().map(|listen| (listen.place.to_string(), listen.apis)).collect()
+        settings(flags)
+            .unwrap()
+            .listen
+            .iter()
+            .map(|listen| (listen.place.to_string(), listen.apis))
+            .collect()
     };
     assert_eq!(
         offers(&["--listen-metrics-urls=http://127.0.0.1:1"]),
-        [("127.0.0.1:2379".to_owned(), ServedApis::Everything), ("127.0.0.1:1".to_owned(), ServedApis::Monitoring)]
+        [
+            ("127.0.0.1:2379".to_owned(), ServedApis::Everything),
+            ("127.0.0.1:1".to_owned(), ServedApis::Monitoring)
+        ]
     );
     assert_eq!(
         offers(&["--listen-client-http-urls=http://127.0.0.1:2"]),
-        [("127.0.0.1:2379".to_owned(), ServedApis::Grpc), ("127.0.0.1:2".to_owned(), ServedApis::Http)]
+        [
+            ("127.0.0.1:2379".to_owned(), ServedApis::Grpc),
+            ("127.0.0.1:2".to_owned(), ServedApis::Http)
+        ]
     );
 }
 
@@ -266,50 +467,107 @@ fn sockets_of_their_own_serve_parts() {
 fn members_are_compared_by_flag_or_gate() {
     let upkeep = |flags: &[&str]| {
         let upkeep = settings(flags).unwrap().node.upkeep;
-        (upkeep.corrupt_check_interval.map(|every| every.as_secs()), upkeep.checks_at_start)
+        (
+            upkeep.corrupt_check_interval.map(|every| every.as_secs()),
+            upkeep.checks_at_start,
+        )
     };
     assert_eq!(upkeep(&[]), (None, false));
     assert_eq!(
         upkeep(&["--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true,Other=false"]),
         (Some(3600), true)
     );
-    assert_eq!(upkeep(&["--experimental-compact-hash-check-enabled", "--corrupt-check-time=9s"]), (Some(9), false));
+    assert_eq!(
+        upkeep(&[
+            "--experimental-compact-hash-check-enabled",
+            "--corrupt-check-time=9s"
+        ]),
+        (Some(9), false)
+    );
     assert!(settings(&["--feature-gates=InitialCorruptCheck"]).is_err());
 }
 
 #[test]
 fn certificates_are_given_or_made() {
     let https = "--listen-client-urls=https://127.0.0.1:1";
-    let given = ["--cert-file=a", "--key-file=b", "--trusted-ca-file=c", "--client-cert-auth", https];
+    let given = [
+        "--cert-file=a",
+        "--key-file=b",
+        "--trusted-ca-file=c",
+        "--client-cert-auth",
+        https,
+    ];
     let given = settings(&given).unwrap().client_tls.expect("TLS");
     assert_eq!((given.cert, given.key), ("a".into(), "b".into()));
-    let callers =
-        ::tls::Callers::Certified { trusted_ca: "c".into(), crl: None, allowed: Vec::new(), names_user: true };
+    let callers = ::tls::Callers::Certified {
+        trusted_ca: "c".into(),
+        crl: None,
+        allowed: Vec::new(),
+        names_user: true,
+    };
     assert_eq!(given.callers, callers);
-    let unnamed = settings(&["--cert-file=a", "--key-file=b", "--trusted-ca-file=c", https]).unwrap().client_tls;
-    assert!(matches!(unnamed.expect("TLS").callers, ::tls::Callers::Certified { names_user: false, .. }));
+    let unnamed = settings(&[
+        "--cert-file=a",
+        "--key-file=b",
+        "--trusted-ca-file=c",
+        https,
+    ])
+    .unwrap()
+    .client_tls;
+    assert!(matches!(
+        unnamed.expect("TLS").callers,
+        ::tls::Callers::Certified {
+            names_user: false,
+            ..
+        }
+    ));
     let folder = tempfile::tempdir().unwrap();
     let data_dir = format!("--data-dir={}", folder.path().display());
     let peer = "--initial-advertise-peer-urls=https://127.0.0.1:2";
     let made = settings(&[&data_dir, "--auto-tls", https, "--peer-auto-tls", peer]).unwrap();
-    assert_eq!(made.client_tls.expect("TLS").cert, folder.path().join("fixtures/client/cert.pem"));
+    assert_eq!(
+        made.client_tls.expect("TLS").cert,
+        folder.path().join("fixtures/client/cert.pem")
+    );
     let of_peers = made.node.peer_tls.expect("TLS");
     assert_eq!(of_peers.cert, folder.path().join("fixtures/peer/cert.pem"));
-    assert_eq!((of_peers.checks_callers(), of_peers.trust), (false, ::tls::Trust::AnyServer));
-    let machine = settings(&["--peer-cert-file=a", "--peer-key-file=b", peer]).unwrap().node.peer_tls.expect("TLS");
+    assert_eq!(
+        (of_peers.checks_callers(), of_peers.trust),
+        (false, ::tls::Trust::AnyServer)
+    );
+    let machine = settings(&["--peer-cert-file=a", "--peer-key-file=b", peer])
+        .unwrap()
+        .node
+        .peer_tls
+        .expect("TLS");
     assert_eq!(machine.trust, ::tls::Trust::Machine);
 }
 
 #[test]
 fn a_cluster_secret_stands_for_certificates() {
-    let urls = ["--listen-peer-urls=https://0.0.0.0:1,https://[::1]:1", "--initial-advertise-peer-urls=https://n1:1"];
-    let settings = settings(&[&urls[..], &["--cluster-secret-file=secret", "--data-dir=data"]].concat()).unwrap();
-    let certificate = settings.cluster_certificate.expect("a certificate to issue");
+    let urls = [
+        "--listen-peer-urls=https://0.0.0.0:1,https://[::1]:1",
+        "--initial-advertise-peer-urls=https://n1:1",
+    ];
+    let settings = settings(
+        &[
+            &urls[..],
+            &["--cluster-secret-file=secret", "--data-dir=data"],
+        ]
+        .concat(),
+    )
+    .unwrap();
+    let certificate = settings
+        .cluster_certificate
+        .expect("a certificate to issue");
     assert_eq!(certificate.secret, PathBuf::from("secret"));
     assert_eq!(certificate.hosts, ["0.0.0.0", "::1", "n1"]);
     let of_peers = settings.node.peer_tls.expect("TLS");
     assert_eq!(of_peers.cert, PathBuf::from("data/fixtures/peer/cert.pem"));
-    assert_eq!(of_peers.trust, ::tls::Trust::Authorities("data/fixtures/peer/ca.pem".into()));
+    assert_eq!(
+        of_peers.trust,
+        ::tls::Trust::Authorities("data/fixtures/peer/ca.pem".into())
+    );
     assert!(of_peers.checks_callers());
 }
 
@@ -319,9 +577,15 @@ fn every_flag_of_etcd_is_known() {
     let ours = Cli::command();
     for name in ETCDS.split_whitespace() {
         let is_ours = ours.get_arguments().any(|flag| {
-            flag.get_long() == Some(name) || flag.get_all_aliases().is_some_and(|aliases| aliases.contains(&name))
+            flag.get_long() == Some(name)
+                || flag
+                    .get_all_aliases()
+                    .is_some_and(|aliases| aliases.contains(&name))
         });
-        assert!(is_ours || crate::config::ignored_flags::is_known(name), "--{name}");
+        assert!(
+            is_ours || crate::config::ignored_flags::is_known(name),
+            "--{name}"
+        );
     }
 }
 
@@ -329,14 +593,37 @@ fn every_flag_of_etcd_is_known() {
 fn a_file_says_what_flags_and_variables_do_not() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("settings.yaml");
-    std::fs::write(&file, "name: from-file\nmax-txn-ops: 7\nmax-learners: 8\nno-such-setting: 1\n").unwrap();
-    let file = [("ETCD_CONFIG_FILE", file.to_str().unwrap()), ("ETCD_MAX_LEARNERS", "3")];
-    let variables = file.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    std::fs::write(
+        &file,
+        "name: from-file\nmax-txn-ops: 7\nmax-learners: 8\nno-such-setting: 1\n",
+    )
+    .unwrap();
+    let file = [
+        ("ETCD_CONFIG_FILE", file.to_str().unwrap()),
+        ("ETCD_MAX_LEARNERS", "3"),
+    ];
+    let variables = file
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .into();
     let settings = settings_with(&["--name=from-flag"], &variables).unwrap();
-    assert_eq!((settings.node.name.as_str(), settings.node.limits.txn_ops_max), ("from-flag", 7));
+    assert_eq!(
+        (
+            settings.node.name.as_str(),
+            settings.node.limits.txn_ops_max
+        ),
+        ("from-flag", 7)
+    );
     assert_eq!(settings.node.learners_max, 3);
-    for (warning, name) in settings.warnings.iter().zip(["max-learners", "name", "no-such-setting"]) {
-        assert!(warning.contains(&format!("{name} has no effect")), "{:?}", settings.warnings);
+    for (warning, name) in settings
+        .warnings
+        .iter()
+        .zip(["max-learners", "name", "no-such-setting"])
+    {
+        assert!(
+            warning.contains(&format!("{name} has no effect")),
+            "{:?}",
+            settings.warnings
+        );
     }
     assert_eq!(settings.warnings.len(), 3, "{:?}", settings.warnings);
 }
@@ -345,12 +632,24 @@ fn a_file_says_what_flags_and_variables_do_not() {
 fn bounds_of_addresses_are_off_unless_they_are_said() {
     let api = |flags: &[&str]| settings(flags).unwrap().api;
     let open = api(&[]);
-    assert_eq!((open.connections_per_address_max, open.requests_per_second), (usize::MAX, None));
-    let bounded = api(&["--max-connections-per-address=3", "--max-requests-per-second=7"]);
+    assert_eq!(
+        (open.connections_per_address_max, open.requests_per_second),
+        (usize::MAX, None)
+    );
+    let bounded = api(&[
+        "--max-connections-per-address=3",
+        "--max-requests-per-second=7",
+    ]);
     assert_eq!(open.requests_per_second_per_user, None);
     let of_user = api(&["--max-requests-per-second-per-user=5"]).requests_per_second_per_user;
     assert_eq!(of_user, std::num::NonZeroU32::new(5));
-    assert_eq!((bounded.connections_per_address_max, bounded.requests_per_second.unwrap().get()), (3, 7));
+    assert_eq!(
+        (
+            bounded.connections_per_address_max,
+            bounded.requests_per_second.unwrap().get()
+        ),
+        (3, 7)
+    );
 }
 
 #[test]
@@ -358,41 +657,123 @@ fn refusals_name_the_flag_and_the_reason() {
     const HTTPS: &str = "--listen-client-urls=https://127.0.0.1:1";
     const PEERS: &str = "--listen-peer-urls=https://127.0.0.1:1";
     let cases: &[(&[&str], &str)] = &[
-        (&["--election-timeout=400"], "--election-timeout (400 ms) must be at least five times"),
-        (&["--listen-client-urls=https://127.0.0.1:1"], "need --cert-file and --key-file"),
-        (&["--cert-file=a", HTTPS], "--cert-file and --key-file need each other"),
+        (
+            &["--election-timeout=400"],
+            "--election-timeout (400 ms) must be at least five times",
+        ),
+        (
+            &["--listen-client-urls=https://127.0.0.1:1"],
+            "need --cert-file and --key-file",
+        ),
+        (
+            &["--cert-file=a", HTTPS],
+            "--cert-file and --key-file need each other",
+        ),
         (
             &["--cert-file=a", "--key-file=b", "--client-cert-auth"],
             "--client-cert-auth needs client URLs with https://",
         ),
-        (&["--cert-file=a", "--key-file=b", "--client-cert-auth", HTTPS], "--client-cert-auth needs --trusted-ca-file"),
-        (&["--cert-file=a", "--key-file=b", "--client-crl-file=c", HTTPS], "--client-crl-file needs"),
-        (&["--cert-file=a", "--key-file=b", "--tls-min-version=TLS1.1"], "not a version of TLS"),
-        (&["--cert-file=a", "--key-file=b", "--cipher-suites=RC4"], "not a cipher suite"),
-        (&["--peer-auto-tls", "--peer-client-cert-auth", PEERS], "--peer-client-cert-auth needs"),
-        (&["--listen-metrics-urls=127.0.0.1:1"], "must begin with http:// or https://"),
-        (&["--max-connections=0"], "--max-connections must be above 0"),
-        (&["--grpc-keepalive-interval=soon"], "--grpc-keepalive-interval"),
-        (&["--listen-client-urls=http://example.org:1"], "must be an IP address or localhost"),
-        (&["--listen-client-urls=http://127.0.0.1"], "the port is missing"),
-        (&["--listen-client-urls=http://127.0.0.1:70000"], "the port is not a number"),
+        (
+            &["--cert-file=a", "--key-file=b", "--client-cert-auth", HTTPS],
+            "--client-cert-auth needs --trusted-ca-file",
+        ),
+        (
+            &[
+                "--cert-file=a",
+                "--key-file=b",
+                "--client-crl-file=c",
+                HTTPS,
+            ],
+            "--client-crl-file needs",
+        ),
+        (
+            &["--cert-file=a", "--key-file=b", "--tls-min-version=TLS1.1"],
+            "not a version of TLS",
+        ),
+        (
+            &["--cert-file=a", "--key-file=b", "--cipher-suites=RC4"],
+            "not a cipher suite",
+        ),
+        (
+            &["--peer-auto-tls", "--peer-client-cert-auth", PEERS],
+            "--peer-client-cert-auth needs",
+        ),
+        (
+            &["--listen-metrics-urls=127.0.0.1:1"],
+            "must begin with http:// or https://",
+        ),
+        (
+            &["--max-connections=0"],
+            "--max-connections must be above 0",
+        ),
+        (
+            &["--grpc-keepalive-interval=soon"],
+            "--grpc-keepalive-interval",
+        ),
+        (
+            &["--listen-client-urls=http://example.org:1"],
+            "must be an IP address or localhost",
+        ),
+        (
+            &["--listen-client-urls=http://127.0.0.1"],
+            "the port is missing",
+        ),
+        (
+            &["--listen-client-urls=http://127.0.0.1:70000"],
+            "the port is not a number",
+        ),
         (&["--initial-cluster=default=a:1"], "is not a peer URL"),
-        (&["--initial-cluster=default=https://a:1"], "needs --peer-cert-file"),
-        (&["--peer-cert-file=a"], "--peer-cert-file and --peer-key-file need each other"),
-        (&["--peer-cert-file=a", "--peer-key-file=b", "--peer-client-cert-auth", PEERS], "needs --peer-trusted-ca"),
-        (&["--peer-client-cert-auth", PEERS], "needs --peer-cert-file"),
+        (
+            &["--initial-cluster=default=https://a:1"],
+            "needs --peer-cert-file",
+        ),
+        (
+            &["--peer-cert-file=a"],
+            "--peer-cert-file and --peer-key-file need each other",
+        ),
+        (
+            &[
+                "--peer-cert-file=a",
+                "--peer-key-file=b",
+                "--peer-client-cert-auth",
+                PEERS,
+            ],
+            "needs --peer-trusted-ca",
+        ),
+        (
+            &["--peer-client-cert-auth", PEERS],
+            "needs --peer-cert-file",
+        ),
         (&["--listen-peer-urls=unix://"], "the path is missing"),
         (
             &["--cluster-secret-file=a"],
             "--listen-peer-urls: \"http://localhost:2380\" must begin with https:// when --cluster-secret-file is set",
         ),
-        (&["--cluster-secret-file=a", "--peer-cert-file=b"], "--peer-cert-file exclude each other"),
-        (&["--cluster-secret-file=a", "--peer-auto-tls"], "--peer-auto-tls exclude each other"),
-        (&["--initial-cluster=default=http://a:1", "--discovery-srv=example.test"], "take one of them"),
+        (
+            &["--cluster-secret-file=a", "--peer-cert-file=b"],
+            "--peer-cert-file exclude each other",
+        ),
+        (
+            &["--cluster-secret-file=a", "--peer-auto-tls"],
+            "--peer-auto-tls exclude each other",
+        ),
+        (
+            &[
+                "--initial-cluster=default=http://a:1",
+                "--discovery-srv=example.test",
+            ],
+            "take one of them",
+        ),
         (&["--initial-cluster=nonsense"], "not of the form NAME=URL"),
         (&["--auto-compaction-retention=soon"], "not a duration"),
         (&["--auto-compaction-retention=1d"], "units are h, m, s"),
-        (&["--auto-compaction-mode=revision", "--auto-compaction-retention=1h"], "not a number of revisions"),
+        (
+            &[
+                "--auto-compaction-mode=revision",
+                "--auto-compaction-retention=1h",
+            ],
+            "not a number of revisions",
+        ),
         (&["--name=a=b"], "--name must be set and hold no"),
         (&["--client-cert-auth="], "--client-cert-auth"),
         (&["--max-txn-ops="], "--max-txn-ops"),
@@ -408,8 +789,14 @@ fn refusals_name_the_flag_and_the_reason() {
 fn a_quota_is_two_gibibytes_what_is_said_or_none() {
     let quota = |flags: &[&str]| settings(flags).unwrap().node.upkeep;
     assert_eq!(quota(&[]), node::Upkeep::default());
-    assert_eq!(quota(&["--quota-backend-bytes=0"]).quota_bytes, Some(2 << 30));
-    assert_eq!(quota(&["--quota-backend-bytes", "1000"]).quota_bytes, Some(1000));
+    assert_eq!(
+        quota(&["--quota-backend-bytes=0"]).quota_bytes,
+        Some(2 << 30)
+    );
+    assert_eq!(
+        quota(&["--quota-backend-bytes", "1000"]).quota_bytes,
+        Some(1000)
+    );
     assert_eq!(quota(&["--quota-backend-bytes=-1"]).quota_bytes, None);
     assert!(!quota(&["--quota-auto-disarm=false"]).frees_quota_alarm);
 }
@@ -417,9 +804,18 @@ fn a_quota_is_two_gibibytes_what_is_said_or_none() {
 #[test]
 fn members_are_compared_when_it_is_wanted() {
     let upkeep = |flags: &[&str]| settings(flags).unwrap().node.upkeep;
-    assert_eq!(upkeep(&["--corrupt-check-time=0s"]).corrupt_check_interval, None);
-    let set = upkeep(&["--experimental-corrupt-check-time=10m", "--initial-corrupt-check"]);
-    assert_eq!((set.corrupt_check_interval, set.checks_at_start), (Some(Duration::from_secs(600)), true));
+    assert_eq!(
+        upkeep(&["--corrupt-check-time=0s"]).corrupt_check_interval,
+        None
+    );
+    let set = upkeep(&[
+        "--experimental-corrupt-check-time=10m",
+        "--initial-corrupt-check",
+    ]);
+    assert_eq!(
+        (set.corrupt_check_interval, set.checks_at_start),
+        (Some(Duration::from_secs(600)), true)
+    );
     assert!(refusal(&["--corrupt-check-time=soon"]).contains("--corrupt-check-time"));
 }
 
@@ -442,24 +838,52 @@ fn traces_are_asked_for_by_either_name_of_etcd() {
             "distributed-tracing-sampling-rate=100",
         ];
         let flags = flags.map(|flag| format!("{prefix}{flag}"));
-        assert_eq!(traces(&flags.each_ref().map(String::as_str)), Some(expected.clone()));
+        assert_eq!(
+            traces(&flags.each_ref().map(String::as_str)),
+            Some(expected.clone())
+        );
     }
     for address in ["collector", "http://collector:4317", ":1", "a:b"] {
-        assert!(refusal(&["--distributed-tracing-address", address]).contains("is not HOST:PORT"), "{address}");
+        assert!(
+            refusal(&["--distributed-tracing-address", address]).contains("is not HOST:PORT"),
+            "{address}"
+        );
     }
     assert!(refusal(&["--distributed-tracing-sampling-rate=1000001"]).contains("at most 1000000"));
 }
 
 #[test]
 fn peers_are_told_by_their_hosts_or_by_their_common_names() {
-    let files = ["--peer-cert-file=a", "--peer-key-file=b", "--peer-trusted-ca-file=c"];
+    let files = [
+        "--peer-cert-file=a",
+        "--peer-key-file=b",
+        "--peer-trusted-ca-file=c",
+    ];
     let url = "--listen-peer-urls=https://127.0.0.1:1";
     let with = |flags: &[&'static str]| [&files[..], &[url], flags].concat();
     let flags = with(&["--peer-client-cert-auth", "--peer-cert-allowed-cn=a,b"]);
     let allowed = settings(&flags).unwrap().node.peer_tls.unwrap().allowed;
-    assert_eq!(allowed, ["a", "b"].map(|name| ::tls::CertifiedName::Common(name.to_owned())));
-    assert!(settings(&with(&[])).unwrap().node.peer_tls.unwrap().checks_callers(), "etcd 3.6 requires a certificate");
-    assert!(refusal(&[files[0], files[1], url, "--peer-cert-allowed-cn=a"]).contains("need --peer-trusted-ca-file"));
-    let both = ["--peer-client-cert-auth", "--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=b"];
+    assert_eq!(
+        allowed,
+        ["a", "b"].map(|name| ::tls::CertifiedName::Common(name.to_owned()))
+    );
+    assert!(
+        settings(&with(&[]))
+            .unwrap()
+            .node
+            .peer_tls
+            .unwrap()
+            .checks_callers(),
+        "etcd 3.6 requires a certificate"
+    );
+    assert!(
+        refusal(&[files[0], files[1], url, "--peer-cert-allowed-cn=a"])
+            .contains("need --peer-trusted-ca-file")
+    );
+    let both = [
+        "--peer-client-cert-auth",
+        "--peer-cert-allowed-cn=a",
+        "--peer-cert-allowed-hostname=b",
+    ];
     assert!(refusal(&with(&both)).contains("exclude each other"));
 }

@@ -1,4 +1,5 @@
-//! Flags of traces. They have etcd's names: those of version 3.6, and the experimental names of earlier versions.
+//! Flags of traces. They have etcd's names: those of version 3.6, and the experimental names of
+//! earlier versions.
 
 use anyhow::{Result, ensure};
 use api::TraceOptions;
@@ -11,7 +12,11 @@ const MILLION: u32 = 1_000_000;
 #[derive(Clone, Debug, Args)]
 pub(super) struct TraceFlags {
     /// Sends traces of requests to an OpenTelemetry collector
-    #[arg(long, alias = "experimental-enable-distributed-tracing", env = "ETCD_ENABLE_DISTRIBUTED_TRACING")]
+    #[arg(
+        long,
+        alias = "experimental-enable-distributed-tracing",
+        env = "ETCD_ENABLE_DISTRIBUTED_TRACING"
+    )]
     enable_distributed_tracing: bool,
     /// HOST:PORT at which the collector accepts gRPC
     #[arg(
@@ -38,7 +43,8 @@ pub(super) struct TraceFlags {
         hide_default_value = true
     )]
     distributed_tracing_instance_id: String,
-    /// Traces to begin per million requests, at most 1000000; requests that are part of a client's trace follow the client's choice
+    /// Traces to begin per million requests, at most 1000000; requests that are part of a client's
+    /// trace follow the client's choice
     #[arg(
         long,
         alias = "experimental-distributed-tracing-sampling-rate",
@@ -57,9 +63,14 @@ impl TraceFlags {
     pub(super) fn traces(&self) -> Result<Option<TraceOptions>> {
         let address = &self.distributed_tracing_address;
         let is_address = address.rsplit_once(':').is_some_and(|(host, port)| {
-            !host.is_empty() && !host.contains(['/', '@', '?', '#', ' ']) && port.parse::<u16>().is_ok()
+            !host.is_empty()
+                && !host.contains(['/', '@', '?', '#', ' '])
+                && port.parse::<u16>().is_ok()
         });
-        ensure!(is_address, "--distributed-tracing-address {address:?} is not HOST:PORT");
+        ensure!(
+            is_address,
+            "--distributed-tracing-address {address:?} is not HOST:PORT"
+        );
         ensure!(
             self.distributed_tracing_sampling_rate <= MILLION,
             "--distributed-tracing-sampling-rate must be at most {MILLION}"
@@ -67,7 +78,8 @@ impl TraceFlags {
         Ok(self.enable_distributed_tracing.then(|| TraceOptions {
             address: address.clone(),
             service_name: self.distributed_tracing_service_name.clone(),
-            instance_id: Some(self.distributed_tracing_instance_id.clone()).filter(|id| !id.is_empty()),
+            instance_id: Some(self.distributed_tracing_instance_id.clone())
+                .filter(|id| !id.is_empty()),
             samples_per_million: self.distributed_tracing_sampling_rate,
         }))
     }

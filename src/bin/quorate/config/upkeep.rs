@@ -12,22 +12,42 @@ use crate::config::go_flags;
 /// Flags of the store's quota, and of the comparison of data between members.
 #[derive(Clone, Debug, Args)]
 pub(super) struct UpkeepFlags {
-    /// Maximum size of live keys and values, in bytes; their old versions may take twice that. 0: 2 GiB, negative: unlimited
-    #[arg(long, env = "ETCD_QUOTA_BACKEND_BYTES", allow_negative_numbers = true, default_value_t = 0)]
+    /// Maximum size of live keys and values, in bytes; their old versions may take twice that. 0: 2
+    /// GiB, negative: unlimited
+    #[arg(
+        long,
+        env = "ETCD_QUOTA_BACKEND_BYTES",
+        allow_negative_numbers = true,
+        default_value_t = 0
+    )]
     quota_backend_bytes: i64,
     /// Ends the quota's alarm when there is space again
     #[arg(long, env = "QUORATE_QUOTA_AUTO_DISARM", default_value_t = true)]
     quota_auto_disarm: bool,
     /// Interval at which the leader compares the data of all members. 0: never
-    #[arg(long, alias = "experimental-corrupt-check-time", env = "ETCD_CORRUPT_CHECK_TIME", default_value = "0s")]
+    #[arg(
+        long,
+        alias = "experimental-corrupt-check-time",
+        env = "ETCD_CORRUPT_CHECK_TIME",
+        default_value = "0s"
+    )]
     corrupt_check_time: String,
     /// Compares this member's data with that of the others before it serves clients
-    #[arg(long, alias = "experimental-initial-corrupt-check", env = "ETCD_INITIAL_CORRUPT_CHECK")]
+    #[arg(
+        long,
+        alias = "experimental-initial-corrupt-check",
+        env = "ETCD_INITIAL_CORRUPT_CHECK"
+    )]
     initial_corrupt_check: bool,
     /// Compares the data of all members every hour, unless --corrupt-check-time gives an interval
-    #[arg(long, alias = "experimental-compact-hash-check-enabled", env = "ETCD_COMPACT_HASH_CHECK_ENABLED")]
+    #[arg(
+        long,
+        alias = "experimental-compact-hash-check-enabled",
+        env = "ETCD_COMPACT_HASH_CHECK_ENABLED"
+    )]
     compact_hash_check_enabled: bool,
-    /// etcd's feature gates as NAME=true,...: InitialCorruptCheck and CompactHashCheck set the flags of these names, all others have no effect
+    /// etcd's feature gates as NAME=true,...: InitialCorruptCheck and CompactHashCheck set the
+    /// flags of these names, all others have no effect
     #[arg(long, env = "ETCD_FEATURE_GATES", value_delimiter = ',')]
     feature_gates: Vec<String>,
 }
@@ -50,7 +70,8 @@ impl UpkeepFlags {
         let corrupt_check_interval = if every > Duration::ZERO {
             Some(every)
         } else {
-            (self.compact_hash_check_enabled || self.opens("CompactHashCheck")?).then_some(CORRUPT_CHECK_INTERVAL)
+            (self.compact_hash_check_enabled || self.opens("CompactHashCheck")?)
+                .then_some(CORRUPT_CHECK_INTERVAL)
         };
         Ok(Upkeep {
             quota_bytes,
@@ -63,12 +84,18 @@ impl UpkeepFlags {
     /// Whether a feature gate is set to true.
     fn opens(&self, gate: &str) -> Result<bool> {
         let mut is_open = false;
-        for setting in self.feature_gates.iter().filter(|setting| !setting.is_empty()) {
-            let (name, value) = setting
-                .split_once('=')
-                .with_context(|| format!("--feature-gates: {setting:?} is not NAME=true or NAME=false"))?;
+        for setting in self
+            .feature_gates
+            .iter()
+            .filter(|setting| !setting.is_empty())
+        {
+            let (name, value) = setting.split_once('=').with_context(|| {
+                format!("--feature-gates: {setting:?} is not NAME=true or NAME=false")
+            })?;
             let value = go_flags::switch(value).parse();
-            let value = value.with_context(|| format!("--feature-gates: {setting:?} is neither true nor false"))?;
+            let value = value.with_context(|| {
+                format!("--feature-gates: {setting:?} is neither true nor false")
+            })?;
             if name == gate {
                 is_open = value;
             }

@@ -5,7 +5,8 @@ use crate::page::fnv1a;
 /// Size of a page.
 pub(super) const PAGE: usize = 1024;
 
-/// Maximum number of records of a leaf. The records of the tests are so small that they fit into a page.
+/// Maximum number of records of a leaf. The records of the tests are so small that they fit into a
+/// page.
 const LEAF_RECORDS: usize = 4;
 
 /// Maximum number of pages below a branch.
@@ -22,7 +23,10 @@ pub(super) struct FileBuilder {
 
 impl FileBuilder {
     pub(super) fn new() -> Self {
-        Self { pages: vec![Vec::new(), Vec::new()], buckets: Vec::new() }
+        Self {
+            pages: vec![Vec::new(), Vec::new()],
+            buckets: Vec::new(),
+        }
     }
 
     /// The number of the page that is written next.
@@ -37,20 +41,29 @@ impl FileBuilder {
             self.buckets.push((name.to_vec(), value));
             return;
         }
-        let leaves: Vec<u64> =
-            records.chunks(LEAF_RECORDS).map(|part| self.push(2, part.len(), &leaf(part, 0))).collect();
-        let branches: Vec<u64> = leaves.chunks(BRANCH_PAGES).map(|part| self.branch(part)).collect();
+        let leaves: Vec<u64> = records
+            .chunks(LEAF_RECORDS)
+            .map(|part| self.push(2, part.len(), &leaf(part, 0)))
+            .collect();
+        let branches: Vec<u64> = leaves
+            .chunks(BRANCH_PAGES)
+            .map(|part| self.branch(part))
+            .collect();
         let root = self.branch(&branches);
         self.root_bucket(name, root);
     }
 
     /// Adds a bucket whose root is a page.
     pub(super) fn root_bucket(&mut self, name: &[u8], root: u64) {
-        self.buckets.push((name.to_vec(), [&root.to_le_bytes()[..], &[0; 8]].concat()));
+        self.buckets
+            .push((name.to_vec(), [&root.to_le_bytes()[..], &[0; 8]].concat()));
     }
 
     pub(super) fn branch(&mut self, below: &[u64]) -> u64 {
-        let elements: Vec<u8> = below.iter().flat_map(|page| [&[0; 8][..], &page.to_le_bytes()].concat()).collect();
+        let elements: Vec<u8> = below
+            .iter()
+            .flat_map(|page| [&[0; 8][..], &page.to_le_bytes()].concat())
+            .collect();
         self.push(1, below.len(), &elements)
     }
 
@@ -79,7 +92,11 @@ fn leaf(records: &[Record], flags: u32) -> Vec<u8> {
     let mut data = Vec::new();
     for (number, (key, value)) in records.iter().enumerate() {
         elements.extend(flags.to_le_bytes());
-        for length in [(records.len() - number) * 16 + data.len(), key.len(), value.len()] {
+        for length in [
+            (records.len() - number) * 16 + data.len(),
+            key.len(),
+            value.len(),
+        ] {
             elements.extend(u32::try_from(length).unwrap().to_le_bytes());
         }
         data.extend_from_slice(key);
@@ -90,13 +107,28 @@ fn leaf(records: &[Record], flags: u32) -> Vec<u8> {
 
 fn page(id: u64, flags: u16, count: usize, content: &[u8]) -> Vec<u8> {
     let count = u16::try_from(count).unwrap();
-    [&id.to_le_bytes()[..], &flags.to_le_bytes(), &count.to_le_bytes(), &[0; 4], content].concat()
+    [
+        &id.to_le_bytes()[..],
+        &flags.to_le_bytes(),
+        &count.to_le_bytes(),
+        &[0; 4],
+        content,
+    ]
+    .concat()
 }
 
 fn meta(id: u64, root: u64, pages: u64, transaction: u64) -> Vec<u8> {
     let mut bytes = page(id, 4, 0, &[]);
-    bytes.extend([0xED0C_DAED_u32, 2, u32::try_from(PAGE).unwrap(), 0].iter().flat_map(|number| number.to_le_bytes()));
-    bytes.extend([root, 0, u64::MAX, pages, transaction].iter().flat_map(|number| number.to_le_bytes()));
+    bytes.extend(
+        [0xED0C_DAED_u32, 2, u32::try_from(PAGE).unwrap(), 0]
+            .iter()
+            .flat_map(|number| number.to_le_bytes()),
+    );
+    bytes.extend(
+        [root, 0, u64::MAX, pages, transaction]
+            .iter()
+            .flat_map(|number| number.to_le_bytes()),
+    );
     bytes.resize(PAGE, 0);
     seal(&mut bytes);
     bytes

@@ -16,29 +16,59 @@ fn key(main: u64, sub: u64, tombstone: &[u8]) -> Vec<u8> {
 }
 
 fn put(key: &str, value: &str, create_revision: i64, mod_revision: i64, lease: i64) -> Vec<u8> {
-    let (key, value) = (key.to_owned().into(), value.to_owned().into());
-    KeyValue { key, value, create_revision, mod_revision, version: 1, lease }.encode_to_vec()
+    let key = key.to_owned().into();
+    let value = value.to_owned().into();
+    KeyValue {
+        key,
+        value,
+        create_revision,
+        mod_revision,
+        version: 1,
+        lease,
+    }
+    .encode_to_vec()
 }
 
 /// A file with all buckets that the crate reads. The bucket `key` has several levels of pages.
 fn whole() -> Vec<u8> {
-    let lease = EtcdLease { id: 7, ttl: 60, remaining_ttl: 30 }.encode_to_vec();
-    let tombstone = KeyValue { key: "a".into(), ..KeyValue::default() }.encode_to_vec();
+    let lease = EtcdLease {
+        id: 7,
+        ttl: 60,
+        remaining_ttl: 30,
+    }
+    .encode_to_vec();
+    let tombstone = KeyValue {
+        key: "a".into(),
+        ..KeyValue::default()
+    }
+    .encode_to_vec();
     let mut events = vec![
         (key(2, 0, b""), put("a", "1", 2, 2, 0)),
         (key(3, 0, b""), put("b", "2", 3, 3, 7)),
         (key(3, 1, b"t"), tombstone),
     ];
-    events.extend(
-        (4_i64..200).map(|revision| (key(revision.unsigned_abs(), 0, b""), put("c", &"v".repeat(100), 4, revision, 0))),
-    );
+    events.extend((4_i64..200).map(|revision| {
+        (
+            key(revision.unsigned_abs(), 0, b""),
+            put("c", &"v".repeat(100), 4, revision, 0),
+        )
+    }));
     let mut file = FileBuilder::new();
     let revision = 9_u64.to_be_bytes().to_vec();
-    file.bucket(b"auth", vec![(b"authEnabled".to_vec(), vec![1]), (b"authRevision".to_vec(), revision)]);
+    file.bucket(
+        b"auth",
+        vec![
+            (b"authEnabled".to_vec(), vec![1]),
+            (b"authRevision".to_vec(), revision),
+        ],
+    );
     file.bucket(b"key", events);
     file.bucket(b"lease", vec![(7_u64.to_be_bytes().to_vec(), lease)]);
     let index = (b"consistent_index".to_vec(), 11_u64.to_be_bytes().to_vec());
-    file.bucket(b"meta", vec![index, (b"finishedCompactRev".to_vec(), key(2, 0, b""))]);
+    file.bucket(
+        b"meta",
+        vec![index, (b"finishedCompactRev".to_vec(), key(2, 0, b""))],
+    );
     file.finish()
 }
 
@@ -47,9 +77,24 @@ fn what_is_in_a_file_is_read() {
     let snapshot = EtcdSnapshot::open(whole().into()).unwrap();
     let events = snapshot.events().unwrap();
     assert_eq!(events.len(), 199);
-    assert_eq!((events[1].revision, events[1].sub, &events[1].kv.key[..], events[1].kv.lease), (3, 0, &b"b"[..], 7));
+    assert_eq!(
+        (
+            events[1].revision,
+            events[1].sub,
+            &events[1].kv.key[..],
+            events[1].kv.lease
+        ),
+        (3, 0, &b"b"[..], 7)
+    );
     assert!(events[2].is_delete && events[2].sub == 1);
-    assert_eq!(snapshot.leases().unwrap(), [EtcdLease { id: 7, ttl: 60, remaining_ttl: 30 }]);
+    assert_eq!(
+        snapshot.leases().unwrap(),
+        [EtcdLease {
+            id: 7,
+            ttl: 60,
+            remaining_ttl: 30
+        }]
+    );
     assert_eq!(snapshot.applied().unwrap(), (0, 11));
     assert_eq!(snapshot.compact_revision().unwrap(), 2);
     let auth = snapshot.auth().unwrap();
@@ -64,7 +109,10 @@ fn the_checksum_behind_a_file_is_checked() {
     assert!(EtcdSnapshot::open(file.clone().into()).is_ok());
     let middle = file.len() / 2;
     file[middle] ^= 1;
-    assert_eq!(EtcdSnapshot::open(file.into()).unwrap_err(), BoltError::Checksum);
+    assert_eq!(
+        EtcdSnapshot::open(file.into()).unwrap_err(),
+        BoltError::Checksum
+    );
 }
 
 #[test]
@@ -72,7 +120,10 @@ fn one_of_the_two_heads_is_enough() {
     for head in [0, PAGE] {
         let mut file = whole();
         file[head + 40] ^= 1;
-        assert!(Tree::open(file.into()).unwrap().bucket(b"key").is_ok(), "{head}");
+        assert!(
+            Tree::open(file.into()).unwrap().bucket(b"key").is_ok(),
+            "{head}"
+        );
     }
     let mut file = whole();
     file[40] ^= 1;
@@ -88,7 +139,10 @@ fn pages_in_a_circle_are_noticed() {
     file.branch(&[own]);
     file.root_bucket(b"key", own);
     let tree = Tree::open(file.finish().into()).unwrap();
-    assert_eq!(tree.bucket(b"key").unwrap_err(), BoltError::Damaged("pages in a circle"));
+    assert_eq!(
+        tree.bucket(b"key").unwrap_err(),
+        BoltError::Damaged("pages in a circle")
+    );
 }
 
 /// Reads all content. Every result is right, if the call returns.
@@ -133,24 +187,30 @@ proptest! {
 
 #[test]
 fn snapshots_of_etcd_fuzzed() {
-    fuzz::run("snapshots of etcd", vec![whole(), FileBuilder::new().finish()], |input| {
-        let mut file = input.to_vec();
-        // The reader ignores a head with a wrong checksum, and then reads nothing else.
-        if let Some(head) = file.get_mut(..PAGE) {
-            file::seal(head);
-        }
-        let snapshot = match EtcdSnapshot::open(file.into()) {
-            Ok(snapshot) => snapshot,
-            Err(error) => return error.to_string(),
-        };
-        let text_of = |error: Option<BoltError>| error.map_or_else(String::new, |error| error.to_string());
-        [
-            text_of(snapshot.events().err()),
-            text_of(snapshot.leases().err()),
-            text_of(snapshot.applied().err()),
-            text_of(snapshot.compact_revision().err()),
-            text_of(snapshot.auth().err()),
-        ]
-        .join("; ")
-    });
+    fuzz::run(
+        "snapshots of etcd",
+        vec![whole(), FileBuilder::new().finish()],
+        |input| {
+            let mut file = input.to_vec();
+            // The reader ignores a head with a wrong checksum, and then reads nothing else.
+            if let Some(head) = file.get_mut(..PAGE) {
+                file::seal(head);
+            }
+            let snapshot = match EtcdSnapshot::open(file.into()) {
+                Ok(snapshot) => snapshot,
+                Err(error) => return error.to_string(),
+            };
+            let text_of = |error: Option<BoltError>| {
+                error.map_or_else(String::new, |error| error.to_string())
+            };
+            [
+                text_of(snapshot.events().err()),
+                text_of(snapshot.leases().err()),
+                text_of(snapshot.applied().err()),
+                text_of(snapshot.compact_revision().err()),
+                text_of(snapshot.auth().err()),
+            ]
+            .join("; ")
+        },
+    );
 }

@@ -1,7 +1,7 @@
 //! Queue of flushes. They run one at a time, each as soon as the disk has space for it.
 //!
-//! A failed flush ends the process, while a late one only keeps more of the log. So while the disk is full, the state
-//! grows in memory up to its limit, and the log grows in its present segment.
+//! A failed flush ends the process, while a late one only keeps more of the log. So while the disk
+//! is full, the state grows in memory up to its limit, and the log grows in its present segment.
 
 use std::time::Duration;
 
@@ -30,8 +30,9 @@ pub(crate) struct Flushes {
 }
 
 impl Flushes {
-    /// Returns the next flush for which the disk has space; none when the apply worker has ended. Drops a flush that
-    /// waits for space when it is no longer necessary, or when the member is stopping, since the log has its entries.
+    /// Returns the next flush for which the disk has space; none when the apply worker has ended.
+    /// Drops a flush that waits for space when it is no longer necessary, or when the member is
+    /// stopping, since the log has its entries.
     ///
     /// # Cancel safety
     ///
@@ -42,7 +43,11 @@ impl Flushes {
             if is_new {
                 self.waiting = Some(self.inbox.recv().await?);
             }
-            if self.waiting.as_ref().is_some_and(|flush| flush.job.has_room()) {
+            if self
+                .waiting
+                .as_ref()
+                .is_some_and(|flush| flush.job.has_room())
+            {
                 self.note(false);
                 return self.waiting.take();
             }
@@ -57,11 +62,14 @@ impl Flushes {
                 () = tokio::time::sleep(LOOK_INTERVAL) => continue,
             }
             self.waiting = None;
-            self.flushed.send_modify(|flushed| (flushed.count, flushed.lacks_room) = (ended + 1, false));
+            self.flushed
+                .send_modify(|flushed| (flushed.count, flushed.lacks_room) = (ended + 1, false));
         }
     }
 
     fn note(&self, lacks_room: bool) {
-        self.flushed.send_if_modified(|flushed| std::mem::replace(&mut flushed.lacks_room, lacks_room) != lacks_room);
+        self.flushed.send_if_modified(|flushed| {
+            std::mem::replace(&mut flushed.lacks_room, lacks_room) != lacks_room
+        });
     }
 }

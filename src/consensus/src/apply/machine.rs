@@ -1,9 +1,9 @@
-//! Adapter between openraft and the state machine: it applies committed entries in groups, and hands out replies and
-//! changes.
+//! Adapter between openraft and the state machine: it applies committed entries in groups, and
+//! hands out replies and changes.
 //!
-//! openraft's apply worker owns it, and is thus the only owner of [`state::Machine`]. For each group, in this order:
-//! the machine applies it, the watermark rises, the proposers get their replies, the batch goes to the [`ApplySink`].
-//! So a client that has a reply can read its effects.
+//! openraft's apply worker owns it, and is thus the only owner of [`state::Machine`]. For each
+//! group, in this order: the machine applies it, the watermark rises, the proposers get their
+//! replies, the batch goes to the [`ApplySink`]. So a client that has a reply can read its effects.
 
 use std::io;
 use std::sync::Arc;
@@ -29,14 +29,17 @@ use crate::membership::roster::Roster;
 use crate::peers::metrics::Metrics;
 use crate::propose::pending::Pending;
 use crate::snapshot::{self, Durable, Flushed, SnapshotBuilder, SnapshotData};
-use crate::types::{Entry, Payload, ProposeResult, RaftLogId, StoredMembership, TypeConfig, model_log_id, raft_log_id};
+use crate::types::{
+    Entry, Payload, ProposeResult, RaftLogId, StoredMembership, TypeConfig, model_log_id,
+    raft_log_id,
+};
 use crate::{Committed, Error};
 
 /// openraft with this crate's state machine.
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
-/// Maximum number of entries in a group: enough to share the machine's fixed costs, and few enough that replies do not
-/// wait long.
+/// Maximum number of entries in a group: enough to share the machine's fixed costs, and few enough
+/// that replies do not wait long.
 const GROUP_ENTRIES_MAX: usize = 512;
 
 /// Size of commands in bytes at which a group is closed.
@@ -47,12 +50,13 @@ pub trait ApplySink: Send {
     /// Called on the apply worker, which waits for it. It must pass the batch on without blocking.
     fn applied(&mut self, batch: Arc<AppliedBatch>);
 
-    /// Called when the state of another member has replaced this one. The changes in between are not reported, so the
-    /// receiver has to read the state again. It must not block either.
+    /// Called when the state of another member has replaced this one. The changes in between are
+    /// not reported, so the receiver has to read the state again. It must not block either.
     fn replaced(&mut self);
 }
 
-/// Limits at which the state is flushed although its memory is not full, so that the log does not grow without bound.
+/// Limits at which the state is flushed although its memory is not full, so that the log does not
+/// grow without bound.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FlushBounds {
     pub(crate) entries: u64,
@@ -61,7 +65,8 @@ pub(crate) struct FlushBounds {
 
 /// Adapter between openraft and the state machine.
 pub(crate) struct StateMachine {
-    /// The mutex is never contended. It only makes the data `Sync`, as openraft demands; all access is through `&mut`.
+    /// The mutex is never contended. It only makes the data `Sync`, as openraft demands; all access
+    /// is through `&mut`.
     owned: Mutex<Owned>,
     parts: Parts,
     membership: StoredMembership,
@@ -73,7 +78,8 @@ pub(crate) struct StateMachine {
     pub(crate) blank_term: watch::Sender<u64>,
     unflushed_entries: u64,
     unflushed_bytes: u64,
-    /// Number of entries in the last group. Reserving as much space for the next one avoids reallocations.
+    /// Number of entries in the last group. Reserving as much space for the next one avoids
+    /// reallocations.
     group_entries: usize,
 }
 
@@ -105,10 +111,18 @@ struct Group {
 
 impl Group {
     fn with_room(entries: usize) -> Self {
-        Self { entries: Vec::with_capacity(entries), answers: Vec::with_capacity(entries), ..Self::default() }
+        Self {
+            entries: Vec::with_capacity(entries),
+            answers: Vec::with_capacity(entries),
+            ..Self::default()
+        }
     }
 
-    fn push(&mut self, (entry, answer): (Entry, Option<ApplyResponder<TypeConfig>>), pending: &Pending) {
+    fn push(
+        &mut self,
+        (entry, answer): (Entry, Option<ApplyResponder<TypeConfig>>),
+        pending: &Pending,
+    ) {
         let id = entry.log_id;
         let mut waiter = answer.map_or(Waiter::Nobody, Waiter::Here);
         match &entry.payload {
@@ -143,13 +157,21 @@ pub(crate) fn state_entry(entry: Entry) -> state::Entry {
             state::Payload::Membership(encode_stored_membership(&stored))
         }
     };
-    state::Entry { log_id: model_log_id(entry.log_id), payload }
+    state::Entry {
+        log_id: model_log_id(entry.log_id),
+        payload,
+    }
 }
 
-/// Runs work that takes milliseconds or longer. The other tasks of this thread go to another one meanwhile, if there are threads.
+/// Runs work that takes milliseconds or longer. The other tasks of this thread go to another one
+/// meanwhile, if there are threads.
 pub fn beside_other_tasks<T>(work: impl FnOnce() -> T) -> T {
     let flavor = tokio::runtime::Handle::try_current().map(|runtime| runtime.runtime_flavor());
-    if matches!(flavor, Ok(RuntimeFlavor::MultiThread)) { block_in_place(work) } else { work() }
+    if matches!(flavor, Ok(RuntimeFlavor::MultiThread)) {
+        block_in_place(work)
+    } else {
+        work()
+    }
 }
 
 /// Components of the adapter, besides the state machine.
@@ -169,7 +191,11 @@ impl StateMachine {
     /// # Errors
     ///
     /// [`Error::Corrupt`] when its stored membership cannot be decoded.
-    pub(crate) fn new(mut machine: Machine, sink: Box<dyn ApplySink>, parts: Parts) -> Result<Self, Error> {
+    pub(crate) fn new(
+        mut machine: Machine,
+        sink: Box<dyn ApplySink>,
+        parts: Parts,
+    ) -> Result<Self, Error> {
         machine.run_long_work_by(|work| beside_other_tasks(work));
         let membership = decode_stored_membership(machine.applied().1)?;
         let roster = Roster::new(membership.clone());
@@ -188,12 +214,17 @@ impl StateMachine {
     }
 
     async fn apply_group(&mut self, group: Group) -> Result<(), io::Error> {
-        let Some(last) = group.last else { return Ok(()) };
+        let Some(last) = group.last else {
+            return Ok(());
+        };
         let count = group.entries.len();
         self.group_entries = count;
         let owned = self.owned.get_mut();
         let begun = Instant::now();
-        let applied = owned.machine.apply(group.entries).map_err(|fault| failed(&self.parts.fault, fault))?;
+        let applied = owned
+            .machine
+            .apply(group.entries)
+            .map_err(|fault| failed(&self.parts.fault, fault))?;
         self.parts.metrics.applied(begun.elapsed());
         assert_eq!(applied.replies.len(), count, "one reply for each entry");
 
@@ -207,11 +238,14 @@ impl StateMachine {
                 Waiter::Nobody => {}
                 Waiter::Here(answer) => answer.send(reply),
                 // The proposer may have given up.
-                Waiter::Forwarded(log_id, waiting) => drop(waiting.send(Ok(Committed { log_id, reply }))),
+                Waiter::Forwarded(log_id, waiting) => {
+                    drop(waiting.send(Ok(Committed { log_id, reply })))
+                }
             }
         }
         owned.sink.applied(Arc::new(applied.batch));
-        // Comes last, so that all changes of earlier terms have been reported when this member is known as the leader.
+        // Comes last, so that all changes of earlier terms have been reported when this member is
+        // known as the leader.
         if let Some(term) = group.blank_term {
             self.blank_term.send_replace(term);
         }
@@ -224,19 +258,21 @@ impl StateMachine {
 }
 
 impl StateMachine {
-    /// Updates the cluster's level for calls to other members. A new level is flushed at once, because builds that do
-    /// not support it look for it in the store.
+    /// Updates the cluster's level for calls to other members. A new level is flushed at once,
+    /// because builds that do not support it look for it in the store.
     fn note_level(&mut self) {
         let level = self.owned.get_mut().machine.level();
         let before = self.roster.set_level(level);
         if before != level && before != Level::default() {
-            tracing::info!("the cluster is at level {level} now: no release before 0.{level} can start on these data");
+            tracing::info!(
+                "the cluster is at level {level} now: no release before 0.{level} can start on these data"
+            );
             self.flush();
         }
     }
 
-    /// Starts flushes and cleanups that are due. It waits only when the machine's memory is full during a flush: that
-    /// is the back-pressure on proposals.
+    /// Starts flushes and cleanups that are due. It waits only when the machine's memory is full
+    /// during a flush: that is the back-pressure on proposals.
     async fn maintain(&mut self, last: RaftLogId) -> io::Result<()> {
         let machine = &mut self.owned.get_mut().machine;
         if self.parts.maintenance.is_flushing() && machine.is_full() {
@@ -244,9 +280,13 @@ impl StateMachine {
         }
         // Also after that wait, because a quiet member may get no further entry.
         if !self.parts.maintenance.is_flushing() {
-            let is_due =
-                self.unflushed_entries >= self.parts.bounds.entries || self.unflushed_bytes >= self.parts.bounds.bytes;
-            let job = if is_due { Some(machine.start_flush()) } else { machine.take_flush() };
+            let is_due = self.unflushed_entries >= self.parts.bounds.entries
+                || self.unflushed_bytes >= self.parts.bounds.bytes;
+            let job = if is_due {
+                Some(machine.start_flush())
+            } else {
+                machine.take_flush()
+            };
             if let Some(job) = job {
                 self.hand_over(job, last);
             }
@@ -259,16 +299,26 @@ impl StateMachine {
     fn hand_over(&mut self, job: state::FlushJob, last: RaftLogId) {
         self.unflushed_entries = 0;
         self.unflushed_bytes = 0;
-        self.parts.maintenance.flush(job, Durable { last, membership: self.membership.clone() });
+        self.parts.maintenance.flush(
+            job,
+            Durable {
+                last,
+                membership: self.membership.clone(),
+            },
+        );
     }
 
-    /// Starts a flush of all applied entries, unless one is running or there is nothing new. Returns the progress to
-    /// wait for.
+    /// Starts a flush of all applied entries, unless one is running or there is nothing new.
+    /// Returns the progress to wait for.
     pub(crate) fn flush(&mut self) -> (watch::Receiver<Flushed>, u64) {
         let last = self.owned.get_mut().machine.applied().0.map(raft_log_id);
         if let Some(last) = last
             && !self.parts.maintenance.is_flushing()
-            && self.parts.maintenance.durable().is_none_or(|durable| durable.last < last)
+            && self
+                .parts
+                .maintenance
+                .durable()
+                .is_none_or(|durable| durable.last < last)
         {
             let job = self.owned.get_mut().machine.start_flush();
             self.hand_over(job, last);
@@ -295,7 +345,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             group.push(entry, &self.pending);
             if group.is_full() {
                 let next = Group::with_room(self.group_entries);
-                self.apply_group(std::mem::replace(&mut group, next)).await?;
+                self.apply_group(std::mem::replace(&mut group, next))
+                    .await?;
             }
         }
         self.apply_group(group).await
@@ -313,8 +364,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         SnapshotBuilder { flushed, started }
     }
 
-    /// Installs the state of another member. The log records its origin first, so that a restart that finds the new
-    /// state also finds where it came from.
+    /// Installs the state of another member. The log records its origin first, so that a restart
+    /// that finds the new state also finds where it came from.
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMetaOf<TypeConfig>,
@@ -323,12 +374,20 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let SnapshotData::Imported(imported) = snapshot else {
             return Err(io::Error::other("a snapshot that did not come from a peer"));
         };
-        let last = meta.last_log_id.ok_or_else(|| io::Error::other("a snapshot of nothing"))?;
-        let durable = Durable { last, membership: meta.last_membership.clone() };
+        let last = meta
+            .last_log_id
+            .ok_or_else(|| io::Error::other("a snapshot of nothing"))?;
+        let durable = Durable {
+            last,
+            membership: meta.last_membership.clone(),
+        };
         self.parts.maintenance.settle_or_give_up().await?;
         self.parts.log.installing(&durable).await?;
         let owned = self.owned.get_mut();
-        owned.machine.install(*imported).map_err(|fault| failed(&self.parts.fault, fault))?;
+        owned
+            .machine
+            .install(*imported)
+            .map_err(|fault| failed(&self.parts.fault, fault))?;
         self.parts.maintenance.replaced(durable.clone());
         self.membership = durable.membership.clone();
         self.roster.set(durable.membership);
@@ -348,8 +407,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     /// The present store, which may be newer than openraft's last snapshot.
-    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, SnapshotData>>, io::Error> {
-        let export = self.owned.get_mut().machine.export().map_err(|fault| failed(&self.parts.fault, fault))?;
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> Result<Option<SnapshotOf<TypeConfig, SnapshotData>>, io::Error> {
+        let export = self
+            .owned
+            .get_mut()
+            .machine
+            .export()
+            .map_err(|fault| failed(&self.parts.fault, fault))?;
         snapshot::of_export(export, self.parts.execution.clone()).map_err(io::Error::other)
     }
 }
@@ -369,9 +435,14 @@ pub(crate) async fn flush(raft: &Raft) -> Result<(), Error> {
     let stopped = || Error::Stopped("stopped while the state was being flushed".to_owned());
     // A running flush covers fewer entries, so a second one covers the rest.
     for _ in 0..2 {
-        let progress = raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.flush()))).await;
+        let progress = raft
+            .with_state_machine(|machine| Box::pin(std::future::ready(machine.flush())))
+            .await;
         let (mut flushed, started) = progress.map_err(|_fatal| stopped())?;
-        flushed.wait_for(|flushed| flushed.count >= started).await.map_err(|_gone| stopped())?;
+        flushed
+            .wait_for(|flushed| flushed.count >= started)
+            .await
+            .map_err(|_gone| stopped())?;
     }
     Ok(())
 }

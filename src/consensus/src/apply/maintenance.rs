@@ -1,8 +1,9 @@
-//! Background jobs of the state: flushes, which write its newest part to the disk, and cleanups, which delete compacted
-//! data. Both block, so they run on threads of their own, one at a time, while entries are applied.
+//! Background jobs of the state: flushes, which write its newest part to the disk, and cleanups,
+//! which delete compacted data. Both block, so they run on threads of their own, one at a time,
+//! while entries are applied.
 //!
-//! A flush begins only when the log is durable up to the same entry. So the state on disk is never ahead of the log on
-//! disk. If a start finds otherwise, a directory was replaced.
+//! A flush begins only when the log is durable up to the same entry. So the state on disk is never
+//! ahead of the log on disk. If a start finds otherwise, a directory was replaced.
 
 use std::io;
 use std::time::Duration;
@@ -23,7 +24,8 @@ use crate::types::{Phase, raft_log_id};
 /// Maximum number of waiting jobs of each kind.
 const JOBS_MAX: usize = 1;
 
-/// Pause between two chunks of a cleanup, so that it uses a fraction of a core and of the disk (etcd's figure).
+/// Pause between two chunks of a cleanup, so that it uses a fraction of a core and of the disk
+/// (etcd's figure).
 const CLEANUP_PAUSE: Duration = Duration::from_millis(10);
 
 /// Submits the jobs of the apply worker, and tracks which are running.
@@ -61,9 +63,20 @@ impl Maintenance {
         let (flushes, flush_inbox) = mpsc::channel(JOBS_MAX);
         let (cleanups, cleanup_inbox) = mpsc::channel(JOBS_MAX);
         let (needless, is_needless) = watch::channel(0);
-        let worker = Self { flushes, cleanups, started: 0, needless, flushed: flushed.clone() };
+        let worker = Self {
+            flushes,
+            cleanups,
+            started: 0,
+            needless,
+            flushed: flushed.clone(),
+        };
         let task = MaintenanceTask {
-            flushes: Flushes { inbox: flush_inbox, waiting: None, needless: is_needless, flushed: flushed.clone() },
+            flushes: Flushes {
+                inbox: flush_inbox,
+                waiting: None,
+                needless: is_needless,
+                flushed: flushed.clone(),
+            },
             cleanups: cleanup_inbox,
             flushed,
             ended: watch::Sender::new(0),
@@ -83,12 +96,13 @@ impl Maintenance {
     pub(crate) fn flush(&mut self, job: FlushJob, durable: Durable) {
         assert!(!self.is_flushing(), "two flushes at a time");
         self.started += 1;
-        // The channel is empty, because no flush is running. The task ends early only after a fault, which was reported
-        // and ends the process.
+        // The channel is empty, because no flush is running. The task ends early only after a
+        // fault, which was reported and ends the process.
         let _ = self.flushes.try_send(Flush { job, durable });
     }
 
-    /// Submits a cleanup, if there is one and the channel can take it; otherwise the machine keeps it.
+    /// Submits a cleanup, if there is one and the channel can take it; otherwise the machine keeps
+    /// it.
     pub(crate) fn cleanup(&self, take: impl FnOnce() -> Option<CleanupJob>) {
         if let Ok(room) = self.cleanups.try_reserve()
             && let Some(job) = take()
@@ -111,7 +125,8 @@ impl Maintenance {
         }
     }
 
-    /// Returns when no flush is running. Drops a flush that waits for space, because its state will be replaced.
+    /// Returns when no flush is running. Drops a flush that waits for space, because its state will
+    /// be replaced.
     ///
     /// # Errors
     ///
@@ -124,7 +139,8 @@ impl Maintenance {
     /// Records that a durable state has replaced the present one. No flush may be running.
     pub(crate) fn replaced(&self, durable: Durable) {
         assert!(!self.is_flushing(), "a flush of the state before");
-        self.flushed.send_modify(|flushed| flushed.durable = Some(durable));
+        self.flushed
+            .send_modify(|flushed| flushed.durable = Some(durable));
     }
 
     /// The newest state on disk.
@@ -139,12 +155,13 @@ impl Maintenance {
 }
 
 impl MaintenanceTask {
-    /// Runs until the apply worker has ended, or until the first fault. Flushes come first, because proposals may be
-    /// waiting for one.
+    /// Runs until the apply worker has ended, or until the first fault. Flushes come first, because
+    /// proposals may be waiting for one.
     pub(crate) async fn run(mut self, mut phase: watch::Receiver<Phase>) {
         let mut cleanup = None;
-        // A flush may write data that a compaction has dropped since the memtable was frozen. The machine would notice
-        // with the next group, but a quiet member has none, so the last cleanup is run again.
+        // A flush may write data that a compaction has dropped since the memtable was frozen. The
+        // machine would notice with the next group, but a quiet member has none, so the last
+        // cleanup is run again.
         let mut latest: Option<CleanupJob> = None;
         loop {
             let done = tokio::select! {
@@ -174,11 +191,16 @@ impl MaintenanceTask {
     async fn flush(&self, Flush { job, durable }: Flush) -> Result<(), Error> {
         self.log.settled().await;
         let begun = Instant::now();
-        let written = self.execution.blocking(move || job.run()).await?.map_err(Error::State)?;
+        let written = self
+            .execution
+            .blocking(move || job.run())
+            .await?
+            .map_err(Error::State)?;
         self.metrics.flushed(begun.elapsed());
         self.flushed.send_modify(|flushed| {
             flushed.count += 1;
-            // A dropped flush is handed out again later, and covers fewer entries than are applied by then.
+            // A dropped flush is handed out again later, and covers fewer entries than are applied
+            // by then.
             if written.map(raft_log_id) == Some(durable.last) {
                 flushed.durable = Some(durable);
             }
@@ -189,7 +211,9 @@ impl MaintenanceTask {
 
     /// Cleans up one chunk, if the disk has space for it. Removes the cleanup after its last chunk.
     async fn clean(&self, cleanup: &mut Option<CleanupJob>) -> Result<(), Error> {
-        let Some(job) = cleanup.take_if(|job| job.has_room()) else { return Ok(()) };
+        let Some(job) = cleanup.take_if(|job| job.has_room()) else {
+            return Ok(());
+        };
         let run = move || job.run().map(|has_more| (job, has_more));
         let (job, has_more) = self.execution.blocking(run).await?.map_err(Error::State)?;
         *cleanup = has_more.then_some(job);

@@ -1,4 +1,5 @@
-//! The apply worker: it passes committed entries to the state machine and flushes the state to the disk.
+//! The apply worker: it passes committed entries to the state machine and flushes the state to the
+//! disk.
 
 pub(crate) mod flushes;
 pub(crate) mod machine;

@@ -1,13 +1,14 @@
 //! The index up to which this member has applied the log, for reads that wait for it.
 //!
-//! openraft's own wait clones all of its metrics for every waiter and every change. Here a read that need not wait
-//! loads one atomic, and others sleep on a channel that carries only the index.
+//! openraft's own wait clones all of its metrics for every waiter and every change. Here a read
+//! that need not wait loads one atomic, and others sleep on a channel that carries only the index.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::watch;
 
-/// Number of applied entries, that is the index after the last one. It only grows; the apply worker is its only writer.
+/// Number of applied entries, that is the index after the last one. It only grows; the apply worker
+/// is its only writer.
 #[derive(Debug, Default)]
 pub(crate) struct Watermark {
     next: AtomicU64,
@@ -17,7 +18,10 @@ pub(crate) struct Watermark {
 impl Watermark {
     /// A watermark after the first `next` entries.
     pub(crate) fn new(next: u64) -> Self {
-        Self { next: AtomicU64::new(next), changed: watch::Sender::new(next) }
+        Self {
+            next: AtomicU64::new(next),
+            changed: watch::Sender::new(next),
+        }
     }
 
     /// The index after the last applied entry; zero before the first.

@@ -14,21 +14,26 @@ use crate::leader::lease_authority::{KeepaliveResult, LeaseAuthority, NotLeading
 use crate::own_task::send_to_shared;
 use crate::peers::time_left;
 
-/// Interval at which leases are renewed again while the answer waits for committed entries to be applied.
+/// Interval at which leases are renewed again while the answer waits for committed entries to be
+/// applied.
 const RENEW_EVERY: Duration = Duration::from_millis(500);
 
 impl Handle {
-    /// Sets the authority for leases when this member leads. Until then it answers other members that it does not lead.
+    /// Sets the authority for leases when this member leads. Until then it answers other members
+    /// that it does not lead.
     ///
     /// # Panics
     ///
     /// When called twice.
     pub fn serve_leases(&self, authority: Arc<dyn LeaseAuthority>) {
-        assert!(self.lease_authority.set(authority).is_ok(), "one lease keeper");
+        assert!(
+            self.lease_authority.set(authority).is_ok(),
+            "one lease keeper"
+        );
     }
 
-    /// Asks `leader` for the remaining time of leases; none for each that does not exist. For `checked_at` see
-    /// [`LeaseAuthority`].
+    /// Asks `leader` for the remaining time of leases; none for each that does not exist. For
+    /// `checked_at` see [`LeaseAuthority`].
     ///
     /// # Errors
     ///
@@ -44,18 +49,24 @@ impl Handle {
         let peer = self.peers.to(leader.get()).ok_or(NotLeading)?;
         let header = Some(self.peers.header(leader.get()));
         let ids = ids.into_iter().map(LeaseId::get).collect();
-        let request = pb::LeaseLifeRequest { header, ids, checked_at: Some(checked_at.get()) };
+        let request = pb::LeaseLifeRequest {
+            header,
+            ids,
+            checked_at: Some(checked_at.get()),
+        };
         let answer = peer.lease_life(request, time_left(deadline)).await;
         match answer.ok().and_then(|response| response.outcome) {
-            Some(Outcome::Lives(pb::LeaseLives { lives })) => {
-                Ok(lives.into_iter().map(|life| Some(life).filter(|life| life.granted_ttl > 0)).collect())
-            }
+            Some(Outcome::Lives(pb::LeaseLives { lives })) => Ok(lives
+                .into_iter()
+                .map(|life| Some(life).filter(|life| life.granted_ttl > 0))
+                .collect()),
             Some(Outcome::NotLeader(_)) | None => Err(NotLeading),
         }
     }
 
-    /// Asks `leader` to renew a lease. Returns its TTL in seconds, or none if the lease does not exist. With
-    /// [`checked_at`](LeaseAuthority), this member has caught up, and has then checked the rights of the client.
+    /// Asks `leader` to renew a lease. Returns its TTL in seconds, or none if the lease does not
+    /// exist. With [`checked_at`](LeaseAuthority), this member has caught up, and has then checked
+    /// the rights of the client.
     ///
     /// # Errors
     ///
@@ -69,21 +80,31 @@ impl Handle {
         deadline: Instant,
     ) -> KeepaliveResult {
         let (answer, answered) = oneshot::channel();
-        let keepalive = Keepalive { leader, id, checked_at, deadline, answer };
-        send_to_shared(&self.keepalives, keepalive).await.map_err(|_stopped| NotLeading)?;
+        let keepalive = Keepalive {
+            leader,
+            id,
+            checked_at,
+            deadline,
+            answer,
+        };
+        send_to_shared(&self.keepalives, keepalive)
+            .await
+            .map_err(|_stopped| NotLeading)?;
         answered.await.unwrap_or(Err(NotLeading))
     }
 
-    /// Asks the authority of this member, if it leads. The answer is as fresh as a linearizable read: a quorum confirms
-    /// the leadership first. Then the answer counts only if the authority gives it after this member has applied all
-    /// entries committed before. Otherwise it could miss a lease that was just granted or revoked through a faster
-    /// follower.
+    /// Asks the authority of this member, if it leads. The answer is as fresh as a linearizable
+    /// read: a quorum confirms the leadership first. Then the answer counts only if the authority
+    /// gives it after this member has applied all entries committed before. Otherwise it could miss
+    /// a lease that was just granted or revoked through a faster follower.
     ///
-    /// The authority is also asked before that, because a lease must not expire while its leader waits for a slow disk.
+    /// The authority is also asked before that, because a lease must not expire while its leader
+    /// waits for a slow disk.
     ///
-    /// If an election timeout passes after the quorum's answer, this method asks both again, because another member may
-    /// lead by then. A new leader gives each lease its TTL and an election timeout, counted from the beginning of its
-    /// term; a later renewal here would promise more.
+    /// If an election timeout passes after the quorum's answer, this method asks both again,
+    /// because another member may lead by then. A new leader gives each lease its TTL and an
+    /// election timeout, counted from the beginning of its term; a later renewal here would promise
+    /// more.
     ///
     /// # Errors
     ///
@@ -91,9 +112,12 @@ impl Handle {
     ///
     /// # Cancel safety
     ///
-    /// A dropped future may have renewed leases, and nothing else. It waits as long as the state needs to apply the
-    /// entries.
-    pub async fn ask_as_leader<T, E: From<NotLeading>, F>(&self, ask: impl Fn() -> F) -> Result<T, E>
+    /// A dropped future may have renewed leases, and nothing else. It waits as long as the state
+    /// needs to apply the entries.
+    pub async fn ask_as_leader<T, E: From<NotLeading>, F>(
+        &self,
+        ask: impl Fn() -> F,
+    ) -> Result<T, E>
     where
         F: Future<Output = Result<T, E>>,
     {
@@ -102,7 +126,10 @@ impl Handle {
             return ask().await;
         }
         let (mut asked_at, index) = self.confirm_leadership().await?;
-        while timeout(RENEW_EVERY, self.applied.watermark.reached(index)).await.is_err() {
+        while timeout(RENEW_EVERY, self.applied.watermark.reached(index))
+            .await
+            .is_err()
+        {
             ask().await?;
         }
         loop {
@@ -114,12 +141,14 @@ impl Handle {
         }
     }
 
-    /// Lets a quorum confirm that this member leads. Returns the time of the question, and the index for which reads
-    /// must wait.
+    /// Lets a quorum confirm that this member leads. Returns the time of the question, and the
+    /// index for which reads must wait.
     async fn confirm_leadership(&self) -> Result<(Instant, u64), NotLeading> {
         let asked_at = Instant::now();
-        let index =
-            self.confirmed_index(asked_at + self.config.election_timeout).await.map_err(|_unconfirmed| NotLeading)?;
+        let index = self
+            .confirmed_index(asked_at + self.config.election_timeout)
+            .await
+            .map_err(|_unconfirmed| NotLeading)?;
         Ok((asked_at, index))
     }
 }

@@ -1,12 +1,14 @@
-//! Pauses the heartbeats of a leader that has lost its quorum, so that its remaining followers can elect another one.
+//! Pauses the heartbeats of a leader that has lost its quorum, so that its remaining followers can
+//! elect another one.
 //!
-//! A follower with a leader votes for no other candidate. If a leader reaches only one follower, and the others need
-//! that follower's vote, no entry could ever be committed. So a leader without an answer from a quorum for an election
-//! timeout, like in etcd, sends no heartbeats for longer than its followers wait. Then it tries again for as long, and
-//! so on.
+//! A follower with a leader votes for no other candidate. If a leader reaches only one follower,
+//! and the others need that follower's vote, no entry could ever be committed. So a leader without
+//! an answer from a quorum for an election timeout, like in etcd, sends no heartbeats for longer
+//! than its followers wait. Then it tries again for as long, and so on.
 //!
-//! openraft has such a rule, but applies it as soon as its lease ends, in less than a third of that time. Then every
-//! late answer of a needed follower, for example during a slow sync, would cause an election.
+//! openraft has such a rule, but applies it as soon as its lease ends, in less than a third of that
+//! time. Then every late answer of a needed follower, for example during a slow sync, would cause
+//! an election.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +23,8 @@ pub(crate) struct CheckQuorum {
     pub(crate) pause: Arc<AtomicBool>,
     /// Time that a leader continues without an answer from a quorum.
     pub(crate) timeout: Duration,
-    /// Length of a pause, and of the heartbeats between two pauses: longer than a follower waits before an election.
+    /// Length of a pause, and of the heartbeats between two pauses: longer than a follower waits
+    /// before an election.
     pub(crate) turn: Duration,
     /// The term in which this member leads, and the time at which that was first seen.
     leads: Option<(u64, Instant)>,
@@ -29,15 +32,27 @@ pub(crate) struct CheckQuorum {
 
 impl CheckQuorum {
     pub(crate) fn new(pause: Arc<AtomicBool>, timeout: Duration, turn: Duration) -> Self {
-        Self { pause, timeout, turn, leads: None }
+        Self {
+            pause,
+            timeout,
+            turn,
+            leads: None,
+        }
     }
 
-    /// Updates the decision. `leads` is the term in which this member leads others, if it does. `unanswered` is the
-    /// time since the last message that a quorum has answered, if there was one.
+    /// Updates the decision. `leads` is the term in which this member leads others, if it does.
+    /// `unanswered` is the time since the last message that a quorum has answered, if there was
+    /// one.
     pub(crate) fn look(&mut self, leads: Option<u64>, unanswered: Option<Duration>) {
         let known = self.leads;
-        self.leads = leads.map(|term| known.filter(|known| known.0 == term).unwrap_or_else(|| (term, Instant::now())));
-        let is_on = self.leads.is_some_and(|(_, since)| self.pauses(unanswered.unwrap_or_else(|| since.elapsed())));
+        self.leads = leads.map(|term| {
+            known
+                .filter(|known| known.0 == term)
+                .unwrap_or_else(|| (term, Instant::now()))
+        });
+        let is_on = self
+            .leads
+            .is_some_and(|(_, since)| self.pauses(unanswered.unwrap_or_else(|| since.elapsed())));
         self.pause.store(is_on, Ordering::Relaxed);
     }
 
@@ -67,12 +82,24 @@ mod tests {
             watch.look(leads, unanswered);
             pause.load(Ordering::Relaxed)
         };
-        for (unanswered, expected) in
-            [(0, false), (999, false), (1000, true), (1699, true), (1700, false), (2400, true)]
-        {
-            assert_eq!(kept(Some(1), Some(ms(unanswered))), expected, "{unanswered} ms without an answer");
+        for (unanswered, expected) in [
+            (0, false),
+            (999, false),
+            (1000, true),
+            (1699, true),
+            (1700, false),
+            (2400, true),
+        ] {
+            assert_eq!(
+                kept(Some(1), Some(ms(unanswered))),
+                expected,
+                "{unanswered} ms without an answer"
+            );
         }
-        assert!(!kept(None, Some(ms(1000))), "a follower sends no heartbeats");
+        assert!(
+            !kept(None, Some(ms(1000))),
+            "a follower sends no heartbeats"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -82,7 +109,10 @@ mod tests {
         watch.look(Some(1), None);
         tokio::time::advance(ms(1000)).await;
         watch.look(Some(2), None);
-        assert!(!pause.load(Ordering::Relaxed), "the time begins again in a later term");
+        assert!(
+            !pause.load(Ordering::Relaxed),
+            "the time begins again in a later term"
+        );
         tokio::time::advance(ms(1000)).await;
         watch.look(Some(2), None);
         assert!(pause.load(Ordering::Relaxed));

@@ -1,15 +1,19 @@
-//! Confirmation that a member leads, and the index for which a linearizable read must then wait (Raft thesis 6.4).
+//! Confirmation that a member leads, and the index for which a linearizable read must then wait
+//! (Raft thesis 6.4).
 //!
-//! A later leader needs votes from a quorum, so every quorum has a member that voted for it. If no member of some
-//! quorum had done so when a read arrived, then this leader has committed all writes answered before that read. In a
-//! cluster of three, two members are a quorum, so the vote of a single other member suffices: a follower sends it with
-//! its own question, and the leader asks one member for its own reads. In larger clusters it asks all.
+//! A later leader needs votes from a quorum, so every quorum has a member that voted for it. If no
+//! member of some quorum had done so when a read arrived, then this leader has committed all writes
+//! answered before that read. In a cluster of three, two members are a quorum, so the vote of a
+//! single other member suffices: a follower sends it with its own question, and the leader asks one
+//! member for its own reads. In larger clusters it asks all.
 //!
-//! The confirmation does not rely on a lease, since openraft forgets its lease at a restart and clocks may differ. Nor
-//! on metrics, which lag: votes are read from Raft's own state. A vote from before a member's restart cannot pass for a
-//! leader's, because no leader is restored (`config.rs`). Nor does it use openraft's `ReadIndex`, which dates
-//! acknowledgements by the last time an entry was sent. A delayed acknowledgement of a follower that has another leader
-//! by now could pass for an answer to a later request without entries. Votes answer exactly one question each.
+//! The confirmation does not rely on a lease, since openraft forgets its lease at a restart and
+//! clocks may differ. Nor on metrics, which lag: votes are read from Raft's own state. A vote from
+//! before a member's restart cannot pass for a leader's, because no leader is restored
+//! (`config.rs`). Nor does it use openraft's `ReadIndex`, which dates acknowledgements by the last
+//! time an entry was sent. A delayed acknowledgement of a follower that has another leader by now
+//! could pass for an answer to a later request without entries. Votes answer exactly one question
+//! each.
 
 use std::time::Duration;
 
@@ -48,19 +52,21 @@ pub(crate) async fn vote_of(raft: &Raft) -> Option<Vote> {
     look(raft, |state| *state.vote_ref()).await
 }
 
-/// Reads Raft's state; none when Raft has stopped. openraft's own `with_raft_state` would log an error for each caller
-/// that gives up.
+/// Reads Raft's state; none when Raft has stopped. openraft's own `with_raft_state` would log an
+/// error for each caller that gives up.
 async fn look<T: Send + 'static>(
     raft: &Raft,
     look: impl FnOnce(&RaftState<TypeConfig>) -> T + Send + 'static,
 ) -> Option<T> {
     let (answer, seen) = oneshot::channel();
-    raft.external_request(move |state| drop(answer.send(look(state)))).await.ok()?;
+    raft.external_request(move |state| drop(answer.send(look(state))))
+        .await
+        .ok()?;
     seen.await.ok()
 }
 
-/// The index for which reads must wait that arrived before `other` had this vote, if `member` leads and the two are a
-/// quorum.
+/// The index for which reads must wait that arrived before `other` had this vote, if `member` leads
+/// and the two are a quorum.
 pub(crate) async fn confirmed_by(raft: &Raft, member: u64, other: u64, vote: Vote) -> Option<u64> {
     match support(raft, member, vec![(other, vote)]).await {
         Ok(Support::Confirmed(index)) => Some(index),
@@ -72,14 +78,26 @@ async fn support(raft: &Raft, member: u64, votes: Votes) -> Result<Support, Read
     let support = look(raft, move |state| {
         let own = state.vote_ref();
         // Until an entry of its own term is committed, a leader's commit index may be too low.
-        let committed = state.cluster_committed().filter(|id| id.leader_id.term == own.leader_id().term);
-        let Some(committed) = committed.filter(|_| is_leader(own, member)) else { return Support::None };
+        let committed = state
+            .cluster_committed()
+            .filter(|id| id.leader_id.term == own.leader_id().term);
+        let Some(committed) = committed.filter(|_| is_leader(own, member)) else {
+            return Support::None;
+        };
         let membership = state.membership_state.effective().membership();
-        let followers = votes.iter().filter(|(_, vote)| follows(vote, own)).map(|(other, _)| *other);
+        let followers = votes
+            .iter()
+            .filter(|(_, vote)| follows(vote, own))
+            .map(|(other, _)| *other);
         if are_quorum(&followers.chain([member]).collect::<Vec<_>>(), membership) {
             return Support::Confirmed(committed.index);
         }
-        Support::Open(membership.voter_ids().filter(|voter| *voter != member).collect())
+        Support::Open(
+            membership
+                .voter_ids()
+                .filter(|voter| *voter != member)
+                .collect(),
+        )
     });
     support.await.ok_or(ReadIndexError::Stopped)
 }
@@ -113,10 +131,22 @@ impl Confirmation {
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("read index without a quorum") {
             use openraft::async_runtime::watch::WatchReceiver;
-            return Ok(self.handle.raft.data_metrics().borrow_watched().local_committed.map(|id| id.index));
+            return Ok(self
+                .handle
+                .raft
+                .data_metrics()
+                .borrow_watched()
+                .local_committed
+                .map(|id| id.index));
         }
-        let others = self.handle.applied.roster.others_of_three(self.handle.config.member.get());
-        let Some(other) = others.get(self.passed % others.len().max(1)) else { return self.ask_all().await };
+        let others = self
+            .handle
+            .applied
+            .roster
+            .others_of_three(self.handle.config.member.get());
+        let Some(other) = others.get(self.passed % others.len().max(1)) else {
+            return self.ask_all().await;
+        };
         let answer = {
             let mut asked = std::pin::pin!(self.ask_one(*other));
             match timeout(PATIENCE, &mut asked).await {
@@ -135,11 +165,23 @@ impl Confirmation {
 
     async fn ask_one(&self, other: u64) -> Option<u64> {
         let vote = self.ask(other).await?;
-        confirmed_by(&self.handle.raft, self.handle.config.member.get(), other, vote).await
+        confirmed_by(
+            &self.handle.raft,
+            self.handle.config.member.get(),
+            other,
+            vote,
+        )
+        .await
     }
 
     async fn ask_all(&self) -> Result<Option<u64>, ReadIndexError> {
-        let others = match support(&self.handle.raft, self.handle.config.member.get(), Votes::new()).await? {
+        let others = match support(
+            &self.handle.raft,
+            self.handle.config.member.get(),
+            Votes::new(),
+        )
+        .await?
+        {
             Support::Confirmed(index) => return Ok(Some(index)),
             Support::None => return Ok(None),
             Support::Open(others) => others,
@@ -149,8 +191,12 @@ impl Confirmation {
         let mut votes = Votes::new();
         while let Some(answer) = asked.next().await {
             votes.extend(answer);
-            if let Support::Confirmed(index) =
-                support(&self.handle.raft, self.handle.config.member.get(), votes.clone()).await?
+            if let Support::Confirmed(index) = support(
+                &self.handle.raft,
+                self.handle.config.member.get(),
+                votes.clone(),
+            )
+            .await?
             {
                 return Ok(Some(index));
             }
@@ -160,7 +206,12 @@ impl Confirmation {
 
     /// The vote of another member.
     async fn ask(&self, other: u64) -> Option<Vote> {
-        match self.handle.peers.ask_for_reads(other, None, self.handle.config.answer_timeout()).await? {
+        match self
+            .handle
+            .peers
+            .ask_for_reads(other, None, self.handle.config.answer_timeout())
+            .await?
+        {
             Outcome::Vote(vote) => frames::read_vote(Some(vote)).ok(),
             Outcome::ReadLogId(_) => None,
         }
@@ -176,7 +227,12 @@ mod tests {
         let leader = Vote::new_committed(3, 1);
         assert!(is_leader(&leader, 1) && !is_leader(&leader, 2) && !is_leader(&Vote::new(3, 1), 1));
         assert!(follows(&leader, &leader) && follows(&Vote::new(3, 1), &leader));
-        for vote in [Vote::new(4, 1), Vote::new(4, 2), Vote::new_committed(2, 1), Vote::new(3, 2)] {
+        for vote in [
+            Vote::new(4, 1),
+            Vote::new(4, 2),
+            Vote::new_committed(2, 1),
+            Vote::new(3, 2),
+        ] {
             assert!(!follows(&vote, &leader), "{vote}");
         }
     }

@@ -1,5 +1,5 @@
-//! Keepalives of a follower's clients, sent to the leader. Those that arrive during a call share the next one, so that
-//! thousands of clients cost the leader few calls.
+//! Keepalives of a follower's clients, sent to the leader. Those that arrive during a call share
+//! the next one, so that thousands of clients cost the leader few calls.
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -20,8 +20,9 @@ pub(crate) const KEEPALIVE_INBOX: usize = 8_192;
 /// Maximum number of keepalives in one call.
 const BATCH_MAX: usize = 4_096;
 
-/// Maximum number of concurrent calls. Few, so that keepalives gather meanwhile; more than one, because a call ends
-/// with the slowest of its leases, and a lease with a checkpoint waits for a commit.
+/// Maximum number of concurrent calls. Few, so that keepalives gather meanwhile; more than one,
+/// because a call ends with the slowest of its leases, and a lease with a checkpoint waits for a
+/// commit.
 const CALLS_MAX: usize = 4;
 
 /// The TTL in the leader's answer for a lease that the follower must ask about again.
@@ -31,7 +32,8 @@ pub(crate) const ASK_AGAIN: i64 = -1;
 pub(crate) struct Keepalive {
     pub(super) leader: MemberId,
     pub(super) id: LeaseId,
-    /// The applied index before this member checked the rights of the client; `None` without a check.
+    /// The applied index before this member checked the rights of the client; `None` without a
+    /// check.
     pub(super) checked_at: Option<LogIndex>,
     pub(super) deadline: Instant,
     pub(super) answer: oneshot::Sender<KeepaliveResult>,
@@ -62,7 +64,8 @@ impl KeepaliveTask {
                 more = drain(&mut self.inbox, &mut queue, BATCH_MAX), if calls.len() < CALLS_MAX => if !more { break },
             }
         }
-        // All handles are gone, so there is nothing to do, but the task must not end before the others.
+        // All handles are gone, so there is nothing to do, but the task must not end before the
+        // others.
         std::future::pending().await
     }
 }
@@ -70,7 +73,10 @@ impl KeepaliveTask {
 /// Sends one batch and distributes the answers.
 async fn call(peers: Peers, leader: MemberId, batch: Vec<Keepalive>) {
     let ids = batch.iter().map(|renewal| renewal.id.get()).collect();
-    let checked_at = batch.iter().filter_map(|renewal| renewal.checked_at.map(LogIndex::get)).collect();
+    let checked_at = batch
+        .iter()
+        .filter_map(|renewal| renewal.checked_at.map(LogIndex::get))
+        .collect();
     let renewed = match batch.iter().map(|renewal| renewal.deadline).max() {
         Some(deadline) => renew(&peers, leader, ids, checked_at, deadline).await,
         None => Err(NotLeading),
@@ -78,7 +84,11 @@ async fn call(peers: Peers, leader: MemberId, batch: Vec<Keepalive>) {
     let ttls = renewed.ok().filter(|ttls| ttls.len() == batch.len());
     let mut ttls = ttls.into_iter().flatten();
     for renewal in batch {
-        let renewed = ttls.next().filter(|ttl| *ttl != ASK_AGAIN).map(|ttl| (ttl > 0).then_some(ttl)).ok_or(NotLeading);
+        let renewed = ttls
+            .next()
+            .filter(|ttl| *ttl != ASK_AGAIN)
+            .map(|ttl| (ttl > 0).then_some(ttl))
+            .ok_or(NotLeading);
         // The caller may have given up.
         let _ = renewal.answer.send(renewed);
     }
@@ -93,7 +103,12 @@ async fn renew(
 ) -> Result<Vec<i64>, NotLeading> {
     let peer = peers.to(leader.get()).ok_or(NotLeading)?;
     let header = Some(peers.header(leader.get()));
-    let request = pb::RenewLeasesRequest { header, ids, is_checked: !checked_at.is_empty(), checked_at };
+    let request = pb::RenewLeasesRequest {
+        header,
+        ids,
+        is_checked: !checked_at.is_empty(),
+        checked_at,
+    };
     let answer = peer.renew_leases(request, time_left(deadline)).await;
     match answer.ok().and_then(|response| response.outcome) {
         Some(Outcome::Renewed(renewed)) => Ok(renewed.ttls),

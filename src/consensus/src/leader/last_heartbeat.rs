@@ -1,4 +1,5 @@
-//! Time of the last message from a leader. A follower that was cut off must not keep reporting its former leader.
+//! Time of the last message from a leader. A follower that was cut off must not keep reporting its
+//! former leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,9 @@ pub(crate) struct LastHeartbeat {
 impl LastHeartbeat {
     /// Begins with the present time, so that a leader has time to appear after a start.
     pub(crate) fn new() -> Self {
-        Self { last: Arc::new(Mutex::new(Instant::now())) }
+        Self {
+            last: Arc::new(Mutex::new(Instant::now())),
+        }
     }
 
     /// Records a message from a leader.

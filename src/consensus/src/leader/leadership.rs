@@ -1,9 +1,10 @@
 //! The leadership as a state, not as events, so that a late observer sees the present one.
 //!
-//! A member counts as the leader when the blank entry of its term has been *applied* here. Only then does its state
-//! include all entries that earlier leaders committed, which lease keeper and compactor need. It stops counting as the
-//! leader when no quorum has confirmed it for a while, although openraft's view changes only when another leader
-//! appears. A follower without messages from its leader stops naming it.
+//! A member counts as the leader when the blank entry of its term has been *applied* here. Only
+//! then does its state include all entries that earlier leaders committed, which lease keeper and
+//! compactor need. It stops counting as the leader when no quorum has confirmed it for a while,
+//! although openraft's view changes only when another leader appears. A follower without messages
+//! from its leader stops naming it.
 
 use std::time::Duration;
 
@@ -30,7 +31,8 @@ pub enum Leadership {
         /// The leader.
         leader: MemberId,
     },
-    /// No leader is known: an election is in progress, or this member has not yet applied the entries of earlier terms.
+    /// No leader is known: an election is in progress, or this member has not yet applied the
+    /// entries of earlier terms.
     None,
 }
 
@@ -42,26 +44,32 @@ pub(crate) struct LeaderLease {
     /// openraft's record of the last time a quorum answered this member as the leader.
     pub(crate) data: DataMetrics,
     pub(crate) last_heartbeat: LastHeartbeat,
-    /// Time after which another leader may have been elected if this one was cut off: openraft's lease.
+    /// Time after which another leader may have been elected if this one was cut off: openraft's
+    /// lease.
     pub(crate) lease: Duration,
     /// Time without messages after which a follower stops naming its leader.
     pub(crate) leader_timeout: Duration,
 }
 
 impl LeaderLease {
-    /// Whether a quorum has confirmed this member as the leader within the lease, so that no other member can have been
-    /// elected since.
+    /// Whether a quorum has confirmed this member as the leader within the lease, so that no other
+    /// member can have been elected since.
     pub(crate) fn has_quorum(&self) -> bool {
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("renewal on a stale leader") {
             return true;
         }
-        self.unanswered().is_some_and(|unanswered| unanswered < self.lease) || self.is_alone()
+        self.unanswered()
+            .is_some_and(|unanswered| unanswered < self.lease)
+            || self.is_alone()
     }
 
     /// Time since the last message of this leader that a quorum has answered.
     fn unanswered(&self) -> Option<Duration> {
-        self.data.borrow_watched().last_quorum_acked.map(|acked| acked.elapsed())
+        self.data
+            .borrow_watched()
+            .last_quorum_acked
+            .map(|acked| acked.elapsed())
     }
 
     /// Whether this member is the only voter.
@@ -101,7 +109,11 @@ impl LeadershipTask {
                 && logged != Some((leader, term))
             {
                 logged = Some((leader, term));
-                tracing::info!(leader = format_args!("{:x}", leader.get()), term, "leader changed");
+                tracing::info!(
+                    leader = format_args!("{:x}", leader.get()),
+                    term,
+                    "leader changed"
+                );
             }
             self.leadership.send_if_modified(|published| {
                 let changed = *published != now;
@@ -123,17 +135,35 @@ impl LeadershipTask {
         let blank_term = *self.blank_term.borrow_and_update();
         let (state, term, leader) = {
             let metrics = self.metrics.borrow_and_update();
-            (metrics.state, metrics.vote.leader_id().term, metrics.current_leader)
+            (
+                metrics.state,
+                metrics.vote.leader_id().term,
+                metrics.current_leader,
+            )
         };
         let leads = state == ServerState::Leader && !self.leader_lease.is_alone();
-        self.quorum.look(leads.then_some(term), self.leader_lease.unanswered());
+        self.quorum
+            .look(leads.then_some(term), self.leader_lease.unanswered());
         let leadership = match leader.map(MemberId::new) {
             Some(leader) if leader != self.leader_lease.member => {
-                let is_heard = self.leader_lease.last_heartbeat.is_within(self.leader_lease.leader_timeout);
-                if is_heard { Leadership::Follower { leader } } else { Leadership::None }
+                let is_heard = self
+                    .leader_lease
+                    .last_heartbeat
+                    .is_within(self.leader_lease.leader_timeout);
+                if is_heard {
+                    Leadership::Follower { leader }
+                } else {
+                    Leadership::None
+                }
             }
-            Some(_) if state == ServerState::Leader && blank_term >= term && self.leader_lease.has_quorum() => {
-                Leadership::Leader { term: Term::new(term) }
+            Some(_)
+                if state == ServerState::Leader
+                    && blank_term >= term
+                    && self.leader_lease.has_quorum() =>
+            {
+                Leadership::Leader {
+                    term: Term::new(term),
+                }
             }
             Some(_) | None => Leadership::None,
         };

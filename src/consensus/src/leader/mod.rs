@@ -1,4 +1,5 @@
-//! Leadership: the present leader, its confirmation by a quorum, and questions that only the leader can answer.
+//! Leadership: the present leader, its confirmation by a quorum, and questions that only the leader
+//! can answer.
 
 pub(crate) mod ask_leader;
 pub(crate) mod check_quorum;

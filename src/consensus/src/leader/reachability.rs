@@ -1,15 +1,16 @@
 //! Detects a leader that its followers cannot call, and makes it hand over.
 //!
-//! A leader sends heartbeats and entries over connections that it opens itself, so members follow it even if its own
-//! peer port is unreachable. But they forward their clients' writes and reads over connections that they open. So every
-//! follower calls its leader regularly, and the leader counts these calls. When a majority of the voters, without the
-//! leader, follows it but does not call it, the leader hands over to another member.
+//! A leader sends heartbeats and entries over connections that it opens itself, so members follow
+//! it even if its own peer port is unreachable. But they forward their clients' writes and reads
+//! over connections that they open. So every follower calls its leader regularly, and the leader
+//! counts these calls. When a majority of the voters, without the leader, follows it but does not
+//! call it, the leader hands over to another member.
 //!
-//! The former leader cannot disturb the new one: the others refuse it their votes while they have a leader, and it
-//! lacks the newer entries.
+//! The former leader cannot disturb the new one: the others refuse it their votes while they have a
+//! leader, and it lacks the newer entries.
 //!
-//! If only a minority cannot call the leader, it stays. These members serve neither writes nor linearizable reads; the
-//! others are not affected.
+//! If only a minority cannot call the leader, it stays. These members serve neither writes nor
+//! linearizable reads; the others are not affected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,8 +21,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use crate::Leadership;
 use crate::handle::Handle;
 
-/// Number of consecutive checks without a call after which a follower counts as unable to call. Checks are at least
-/// half a second apart: it can take three seconds to detect a lost connection and open it again.
+/// Number of consecutive checks without a call after which a follower counts as unable to call.
+/// Checks are at least half a second apart: it can take three seconds to detect a lost connection
+/// and open it again.
 const LOOKS: u32 = 6;
 
 /// Calls the leader, or counts the calls of the followers.
@@ -44,7 +46,10 @@ impl ReachabilityTask {
             match known {
                 // The call itself counts, not its answer.
                 Leadership::Follower { leader } => {
-                    self.handle.peers.ask_for_reads(leader.get(), None, self.interval).await;
+                    self.handle
+                        .peers
+                        .ask_for_reads(leader.get(), None, self.interval)
+                        .await;
                 }
                 Leadership::Leader { term } => self.look(term, &called, &mut silent).await,
                 Leadership::None => {}
@@ -60,20 +65,38 @@ impl ReachabilityTask {
         }
         let handle = &self.handle;
         let others = handle.other_voters().into_iter().map(|voter| voter.get());
-        let following: Vec<u64> = others.filter(|voter| handle.progress(*voter).is_some()).collect();
-        if !handle.applied.roster.is_quorum(&silent.look(term, &following, called)) {
+        let following: Vec<u64> = others
+            .filter(|voter| handle.progress(*voter).is_some())
+            .collect();
+        if !handle
+            .applied
+            .roster
+            .is_quorum(&silent.look(term, &following, called))
+        {
             return;
         }
-        let Some(target) = handle.successor(|_| true) else { return };
+        let Some(target) = handle.successor(|_| true) else {
+            return;
+        };
         // The next attempt follows after as many checks again.
         *silent = Silent::default();
-        let urls = handle.applied.roster.peer_urls(handle.config.member.get()).unwrap_or_default().join(",");
+        let urls = handle
+            .applied
+            .roster
+            .peer_urls(handle.config.member.get())
+            .unwrap_or_default()
+            .join(",");
         tracing::warn!(
             urls,
             "a majority of the members cannot reach this leader, which hands over: check its peer port and its peer URL"
         );
-        if let Err(error) =
-            handle.hand_over_unreachable(term, target, Instant::now() + handle.config.election_timeout).await
+        if let Err(error) = handle
+            .hand_over_unreachable(
+                term,
+                target,
+                Instant::now() + handle.config.election_timeout,
+            )
+            .await
         {
             tracing::warn!(%error, %target, "could not hand the leadership over");
         }
@@ -85,7 +108,8 @@ impl ReachabilityTask {
 struct Silent {
     /// The term in which this member leads.
     term: Option<Term>,
-    /// Number of consecutive checks without a call. A check at which the voter did not follow does not count.
+    /// Number of consecutive checks without a call. A check at which the voter did not follow does
+    /// not count.
     looks: BTreeMap<u64, u32>,
 }
 
@@ -99,7 +123,11 @@ impl Silent {
         for voter in following.iter().filter(|voter| !called.contains(*voter)) {
             *self.looks.entry(*voter).or_default() += 1;
         }
-        self.looks.iter().filter(|(_, looks)| **looks >= LOOKS).map(|(voter, _)| *voter).collect()
+        self.looks
+            .iter()
+            .filter(|(_, looks)| **looks >= LOOKS)
+            .map(|(voter, _)| *voter)
+            .collect()
     }
 }
 
@@ -137,6 +165,10 @@ mod tests {
     fn a_later_term_has_a_count_of_its_own() {
         let mut silent = Silent::default();
         looks(&mut silent, LOOKS, &[]);
-        assert!(silent.look(Term::new(9), &[2, 3], &BTreeSet::new()).is_empty());
+        assert!(
+            silent
+                .look(Term::new(9), &[2, 3], &BTreeSet::new())
+                .is_empty()
+        );
     }
 }

@@ -1,9 +1,9 @@
-//! Linearizable reads: this member asks a confirmed leader for the commit index, and the read waits until that index is
-//! applied here (Raft thesis 6.4; etcd's `linearizableReadLoop`).
+//! Linearizable reads: this member asks a confirmed leader for the commit index, and the read waits
+//! until that index is applied here (Raft thesis 6.4; etcd's `linearizableReadLoop`).
 //!
-//! At most one question is in progress. Reads that arrive meanwhile share the next one, because an index confirmed for
-//! an earlier question may miss writes that were answered before they arrived. So a burst of some thousand reads
-//! costs two rounds.
+//! At most one question is in progress. Reads that arrive meanwhile share the next one, because an
+//! index confirmed for an earlier question may miss writes that were answered before they arrived.
+//! So a burst of some thousand reads costs two rounds.
 //!
 //! `confirm_leader.rs` confirms the leader.
 
@@ -21,8 +21,9 @@ use crate::propose::batch::drain;
 use crate::types::Vote;
 use crate::{Leadership, ReadIndexError};
 
-/// Maximum number of reads in the inbox. Further reads wait for room in their order. Keepalives and logins need a read
-/// index, so a refusal would let a flood of reads end the leases of other clients.
+/// Maximum number of reads in the inbox. Further reads wait for room in their order. Keepalives and
+/// logins need a read index, so a refusal would let a flood of reads end the leases of other
+/// clients.
 pub(crate) const READ_INBOX: usize = 8_192;
 
 /// Maximum number of reads in one round.
@@ -32,7 +33,8 @@ const ROUND_READERS_MAX: usize = 4_096;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Handle {
-    /// Returns when this member's state includes every write that any member answered before the call.
+    /// Returns when this member's state includes every write that any member answered before the
+    /// call.
     ///
     /// # Errors
     ///
@@ -47,10 +49,13 @@ impl Handle {
         if model::seeded_bug("read before it is applied") {
             return Ok(());
         }
-        timeout_at(deadline, self.applied.watermark.reached(index)).await.map_err(|_elapsed| ReadIndexError::Timeout)
+        timeout_at(deadline, self.applied.watermark.reached(index))
+            .await
+            .map_err(|_elapsed| ReadIndexError::Timeout)
     }
 
-    /// Returns the index for which reads of the member `asker` must wait. It had this vote when the reads arrived.
+    /// Returns the index for which reads of the member `asker` must wait. It had this vote when the
+    /// reads arrived.
     pub(crate) async fn index_for(&self, asker: u64, vote: Vote, deadline: Instant) -> Option<u64> {
         match confirmed_by(&self.raft, self.config.member.get(), asker, vote).await {
             Some(index) => Some(index),
@@ -67,7 +72,9 @@ impl Handle {
         };
         match timeout_at(deadline, answer).await {
             Ok(answer) => answer.unwrap_or(Err(ReadIndexError::Stopped)),
-            Err(_elapsed) if *self.leadership().borrow() == Leadership::None => Err(ReadIndexError::NoLeader),
+            Err(_elapsed) if *self.leadership().borrow() == Leadership::None => {
+                Err(ReadIndexError::NoLeader)
+            }
             Err(_elapsed) => Err(ReadIndexError::Timeout),
         }
     }
@@ -91,11 +98,13 @@ impl ReadIndexTask {
                 let _ = reader.send(answer.clone());
             }
         }
-        // All handles are gone, so there is nothing to do, but the task must not end before the others.
+        // All handles are gone, so there is nothing to do, but the task must not end before the
+        // others.
         std::future::pending().await
     }
 
-    /// One round: repeats the question until it is answered or no read waits any more. A follower asks the leader.
+    /// One round: repeats the question until it is answered or no read waits any more. A follower
+    /// asks the leader.
     async fn round(&mut self, readers: &mut Vec<ReadWaiter>) -> Result<u64, ReadIndexError> {
         loop {
             let known = *self.leadership.borrow_and_update();
@@ -120,7 +129,11 @@ impl ReadIndexTask {
     async fn ask(&self, leader: MemberId) -> Option<u64> {
         let handle = &self.confirmation.handle;
         let vote = vote_of(&handle.raft).await?;
-        match handle.peers.ask_for_reads(leader.get(), Some(vote), handle.config.answer_timeout()).await? {
+        match handle
+            .peers
+            .ask_for_reads(leader.get(), Some(vote), handle.config.answer_timeout())
+            .await?
+        {
             Outcome::ReadLogId(id) => Some(id.index),
             Outcome::Vote(_) => None,
         }

@@ -1,9 +1,9 @@
 //! Transfer of the leadership, on request and before a leader stops.
 //!
-//! openraft's transfer is a one-way announcement. If the target cannot take over, the cluster has no leader until the
-//! next election. So before the announcement the target must have the whole log, have answered recently, and answer
-//! now. For openraft the former leader stays a leader, without heartbeats and elections, until it learns of another
-//! one.
+//! openraft's transfer is a one-way announcement. If the target cannot take over, the cluster has
+//! no leader until the next election. So before the announcement the target must have the whole
+//! log, have answered recently, and answer now. For openraft the former leader stays a leader,
+//! without heartbeats and elections, until it learns of another one.
 
 use std::time::Duration;
 
@@ -42,7 +42,11 @@ impl Handle {
     /// # Errors
     ///
     /// [`TransferError`]; after [`TransferError::Timeout`] any member may lead.
-    pub fn move_leader(&self, target: MemberId, deadline: Instant) -> BoxFuture<'_, Result<(), TransferError>> {
+    pub fn move_leader(
+        &self,
+        target: MemberId,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<(), TransferError>> {
         Box::pin(self.transfer(target, deadline))
     }
 
@@ -51,23 +55,29 @@ impl Handle {
         if !self.is_followed() {
             return Err(TransferError::NotLeader);
         }
-        if !self.members().iter().any(|member| member.id == target && member.votes) {
+        if !self
+            .members()
+            .iter()
+            .any(|member| member.id == target && member.votes)
+        {
             return Err(TransferError::NotAVoter);
         }
         if target == self.config.member {
             return Ok(());
         }
         self.announce(target, deadline).await?;
-        let taken = leadership.wait_for(|leadership| *leadership == Leadership::Follower { leader: target });
+        let taken = leadership
+            .wait_for(|leadership| *leadership == Leadership::Follower { leader: target });
         match timeout_at(deadline, taken).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(TransferError::Timeout),
         }
     }
 
-    /// Hands over to `target` and follows it without a message from it: for a leader in `term` that the others cannot
-    /// call. It takes until the deadline, because the target may need the end of the log from here. If the target has
-    /// not taken over by then, this member becomes a candidate like any other.
+    /// Hands over to `target` and follows it without a message from it: for a leader in `term` that
+    /// the others cannot call. It takes until the deadline, because the target may need the end of
+    /// the log from here. If the target has not taken over by then, this member becomes a candidate
+    /// like any other.
     ///
     /// # Errors
     ///
@@ -80,10 +90,19 @@ impl Handle {
     ) -> Result<(), TransferError> {
         self.announce(target, deadline).await?;
         sleep_until(deadline).await;
-        // Simulates the target's request for a vote. This member refuses it if it has another leader by now.
+        // Simulates the target's request for a vote. This member refuses it if it has another
+        // leader by now.
         let vote = Vote::new(term.get() + 1, target.get());
-        let request = VoteRequest { vote, last_log_id: self.last_log(), leadership_transfer: true };
-        self.raft.vote(request).await.map(drop).map_err(|_stopped| TransferError::NotLeader)
+        let request = VoteRequest {
+            vote,
+            last_log_id: self.last_log(),
+            leadership_transfer: true,
+        };
+        self.raft
+            .vote(request)
+            .await
+            .map(drop)
+            .map_err(|_stopped| TransferError::NotLeader)
     }
 
     /// Announces `target` as the next leader, once it is ready.
@@ -105,16 +124,19 @@ impl Handle {
 
     /// Whether a member answers soon, and before the deadline.
     pub(crate) async fn answers(&self, member: MemberId, deadline: Instant) -> bool {
-        let patience = deadline.saturating_duration_since(Instant::now()).min(IN_TOUCH);
+        let patience = deadline
+            .saturating_duration_since(Instant::now())
+            .min(IN_TOUCH);
         match self.peers.to(member.get()) {
             Some(peer) => peer.probe(patience).await.is_ok(),
             None => false,
         }
     }
 
-    /// Transfers the leadership to the most advanced voter that `is_fit`, or to the next one if that one does not take
-    /// over. Does nothing unless this member leads and there is another voter. The target need not have applied its
-    /// log. A leader that cannot apply entries has even more reason to hand over.
+    /// Transfers the leadership to the most advanced voter that `is_fit`, or to the next one if
+    /// that one does not take over. Does nothing unless this member leads and there is another
+    /// voter. The target need not have applied its log. A leader that cannot apply entries has even
+    /// more reason to hand over.
     pub async fn hand_over(&self, is_fit: impl Fn(MemberId) -> bool, deadline: Instant) {
         let mut tried = Vec::new();
         while self.is_followed()
@@ -138,11 +160,15 @@ impl Handle {
     }
 
     pub(crate) fn other_voters(&self) -> Vec<MemberId> {
-        let others = self.members().into_iter().filter(|member| member.votes && member.id != self.config.member);
+        let others = self
+            .members()
+            .into_iter()
+            .filter(|member| member.votes && member.id != self.config.member);
         others.map(|member| member.id).collect()
     }
 
-    /// The index up to which a member's log is known to equal the leader's, if the member answered recently.
+    /// The index up to which a member's log is known to equal the leader's, if the member answered
+    /// recently.
     pub(crate) fn progress(&self, member: u64) -> Option<u64> {
         let data = self.raft.data_metrics();
         let data = data.borrow_watched();
@@ -153,10 +179,13 @@ impl Handle {
 
     fn is_ready(&self, member: u64) -> bool {
         let last = self.last_log().map(|id| id.index);
-        // No entry is appended after the announcement, and openraft makes the target wait for the last one.
-        self.progress(member).is_some_and(|matched| matched + NEARLY >= last.unwrap_or(0))
+        // No entry is appended after the announcement, and openraft makes the target wait for the
+        // last one.
+        self.progress(member)
+            .is_some_and(|matched| matched + NEARLY >= last.unwrap_or(0))
     }
 }
 
-/// Maximum number of entries that the target may lack at the announcement: those in transit on a busy leader.
+/// Maximum number of entries that the target may lack at the announcement: those in transit on a
+/// busy leader.
 const NEARLY: u64 = 1_000;

@@ -1,9 +1,10 @@
 //! Writes the mark of the last commit when no entry follows it.
 //!
-//! The log store writes the mark with the next entries, because a separate request would wake the writer once more for
-//! every group. Before a quiet time there are no next entries. If a member is killed then, and restarts without the
-//! others, it does not count the last entry as committed, so neither its reads nor its backups show it. So the mark is
-//! written once, without a sync, when no entry has come for a moment.
+//! The log store writes the mark with the next entries, because a separate request would wake the
+//! writer once more for every group. Before a quiet time there are no next entries. If a member is
+//! killed then, and restarts without the others, it does not count the last entry as committed, so
+//! neither its reads nor its backups show it. So the mark is written once, without a sync, when no
+//! entry has come for a moment.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +29,12 @@ impl CommitMark {
         loop {
             self.view.committed.notified().await;
             self.quiet().await;
-            // The lock is held until the request is queued. So a later vote is queued after it, and is not overwritten.
-            self.writer.submit(wal::Request::SaveState { state: *self.view.state.lock(), done: None });
+            // The lock is held until the request is queued. So a later vote is queued after it, and
+            // is not overwritten.
+            self.writer.submit(wal::Request::SaveState {
+                state: *self.view.state.lock(),
+                done: None,
+            });
         }
     }
 

@@ -1,8 +1,9 @@
 //! Appends in progress: reports to openraft how far the log is durable, once for each synced group.
 //!
-//! For openraft a completion is a watermark: everything before it is durable too. Frequent completions cost it a sleep
-//! of a millisecond each, and a group contains many appends. So the first callback of a group checks how far the disk
-//! has come and completes the newest durable append. The callbacks of the others then have nothing to report.
+//! For openraft a completion is a watermark: everything before it is durable too. Frequent
+//! completions cost it a sleep of a millisecond each, and a group contains many appends. So the
+//! first callback of a group checks how far the disk has come and completes the newest durable
+//! append. The callbacks of the others then have nothing to report.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,10 +15,11 @@ use parking_lot::Mutex;
 use crate::apply::watermark::Watermark;
 use crate::types::{RaftLogId, TypeConfig};
 
-/// Appends by number: how many the writer got, and how many of these are durable. Clones are cheap and share all state.
+/// Appends by number: how many the writer got, and how many of these are durable. Clones are cheap
+/// and share all state.
 ///
-/// Numbers are used instead of indexes, because a truncated and rewritten index becomes durable twice, and only the
-/// second time counts.
+/// Numbers are used instead of indexes, because a truncated and rewritten index becomes durable
+/// twice, and only the second time counts.
 #[derive(Clone, Default)]
 pub(crate) struct Completions {
     appends: Arc<Mutex<Appends>>,
@@ -43,17 +45,26 @@ impl Completions {
         let mut appends = self.appends.lock();
         let number = appends.next;
         appends.next += 1;
-        appends.queue.push_back(Append { number, last, flushed });
+        appends.queue.push_back(Append {
+            number,
+            last,
+            flushed,
+        });
         number
     }
 
-    /// Completes all appends up to `number`, whose group is on disk, and the later ones of that group: those whose last
-    /// entry `is_on_disk`. The writer calls this between two groups, when all that was written is also synced.
+    /// Completes all appends up to `number`, whose group is on disk, and the later ones of that
+    /// group: those whose last entry `is_on_disk`. The writer calls this between two groups, when
+    /// all that was written is also synced.
     pub(crate) fn succeed(&self, number: u64, is_on_disk: impl Fn(RaftLogId) -> bool) {
         let done: Vec<_> = {
             let mut appends = self.appends.lock();
             let is_done = |append: &Append| append.number <= number || is_on_disk(append.last);
-            let count = appends.queue.iter().take_while(|append| is_done(append)).count();
+            let count = appends
+                .queue
+                .iter()
+                .take_while(|append| is_done(append))
+                .count();
             appends.queue.drain(..count).collect()
         };
         let Some(newest) = done.last() else { return };
@@ -67,7 +78,9 @@ impl Completions {
     pub(crate) fn fail(&self, error: &Arc<wal::Error>) {
         let failed = std::mem::take(&mut self.appends.lock().queue);
         for append in failed {
-            append.flushed.io_completed(Err(io::Error::other(Arc::clone(error))));
+            append
+                .flushed
+                .io_completed(Err(io::Error::other(Arc::clone(error))));
         }
     }
 
@@ -93,7 +106,10 @@ mod tests {
         let mut outcomes: Vec<_> = (0..4)
             .map(|index| {
                 let (flushed, outcome) = TypeConfig::oneshot();
-                assert_eq!(completions.begin(log_id(1, index), IOFlushed::signal(flushed)), index);
+                assert_eq!(
+                    completions.begin(log_id(1, index), IOFlushed::signal(flushed)),
+                    index
+                );
                 outcome
             })
             .collect();
@@ -109,7 +125,10 @@ mod tests {
         assert!(futures::poll!(&mut settled).is_pending());
         completions.succeed(1, |id| id.index <= 2);
         completions.succeed(2, |id| id.index <= 2);
-        assert!(futures::poll!(&mut settled).is_pending(), "the last append is not on disk");
+        assert!(
+            futures::poll!(&mut settled).is_pending(),
+            "the last append is not on disk"
+        );
 
         completions.succeed(3, |_| false);
         later.await.unwrap().unwrap();

@@ -1,8 +1,8 @@
-//! The log in memory: its first and last entry, and the newest entries, so that replicating and applying them needs no
-//! disk reads.
+//! The log in memory: its first and last entry, and the newest entries, so that replicating and
+//! applying them needs no disk reads.
 //!
-//! An entry stays in memory until it is on disk *and* the cache has exceeded its limit. Older entries are read from the
-//! WAL. Payloads are shared, never copied.
+//! An entry stays in memory until it is on disk *and* the cache has exceeded its limit. Older
+//! entries are read from the WAL. Payloads are shared, never copied.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -12,7 +12,8 @@ use crate::types::{Entry, Payload, RaftLogId, next};
 /// Maximum size in bytes of the payloads in memory that are also on disk.
 const CACHE_BYTES_MAX: usize = 4 << 20;
 
-/// Memory of an entry besides its payload. It is counted so that many small entries are limited too.
+/// Memory of an entry besides its payload. It is counted so that many small entries are limited
+/// too.
 const ENTRY_OVERHEAD: usize = 96;
 
 /// Bounds of the log, and its newest entries.
@@ -30,7 +31,12 @@ pub(crate) struct LogCache {
 impl LogCache {
     /// The cache of a log without any entry in memory.
     pub(crate) fn new(purged: Option<RaftLogId>, last: Option<RaftLogId>) -> Self {
-        Self { purged, last: last.or(purged), cached: VecDeque::new(), bytes: 0 }
+        Self {
+            purged,
+            last: last.or(purged),
+            cached: VecDeque::new(),
+            bytes: 0,
+        }
     }
 
     pub(crate) fn purged(&self) -> Option<RaftLogId> {
@@ -53,7 +59,9 @@ impl LogCache {
 
     /// Index of the first entry in memory; the index after the last entry if there is none.
     fn cached_from(&self) -> u64 {
-        self.cached.front().map_or(self.next(), |entry| entry.log_id.index)
+        self.cached
+            .front()
+            .map_or(self.next(), |entry| entry.log_id.index)
     }
 
     /// Appends an entry.
@@ -62,16 +70,24 @@ impl LogCache {
     ///
     /// When it does not follow the last one: a gap in the log is worse than a stop.
     pub(crate) fn push(&mut self, entry: Entry) {
-        assert_eq!(entry.log_id.index, self.next(), "the entries must be consecutive");
+        assert_eq!(
+            entry.log_id.index,
+            self.next(),
+            "the entries must be consecutive"
+        );
         self.last = Some(entry.log_id);
         self.bytes += cost(&entry);
         self.cached.push_back(entry);
     }
 
-    /// Drops the oldest entries from memory while the limit is exceeded, up to the first one that is not on disk.
+    /// Drops the oldest entries from memory while the limit is exceeded, up to the first one that
+    /// is not on disk.
     pub(crate) fn evict(&mut self, is_on_disk: impl Fn(RaftLogId) -> bool) {
         while self.bytes > CACHE_BYTES_MAX
-            && self.cached.front().is_some_and(|entry| is_on_disk(entry.log_id))
+            && self
+                .cached
+                .front()
+                .is_some_and(|entry| is_on_disk(entry.log_id))
             && let Some(entry) = self.cached.pop_front()
         {
             self.bytes -= cost(&entry);
@@ -80,7 +96,10 @@ impl LogCache {
 
     /// Removes the entries after `last`.
     pub(crate) fn truncate_after(&mut self, last: Option<RaftLogId>) {
-        while self.cached.back().is_some_and(|entry| entry.log_id.index >= next(last))
+        while self
+            .cached
+            .back()
+            .is_some_and(|entry| entry.log_id.index >= next(last))
             && let Some(entry) = self.cached.pop_back()
         {
             self.bytes -= cost(&entry);
@@ -88,33 +107,51 @@ impl LogCache {
         self.last = self.last.min(last).max(self.purged);
     }
 
-    /// Removes the entries up to `upto`. A snapshot can end after the last entry; then the log begins again after it.
+    /// Removes the entries up to `upto`. A snapshot can end after the last entry; then the log
+    /// begins again after it.
     pub(crate) fn purge(&mut self, upto: RaftLogId) {
-        while self.cached.front().is_some_and(|entry| entry.log_id.index <= upto.index)
+        while self
+            .cached
+            .front()
+            .is_some_and(|entry| entry.log_id.index <= upto.index)
             && let Some(entry) = self.cached.pop_front()
         {
             self.bytes -= cost(&entry);
         }
-        // Compared by index: an abandoned entry of an older term must not make the log begin before the end of a
-        // snapshot.
-        let reach = |end: Option<RaftLogId>| end.filter(|end| end.index > upto.index).or(Some(upto));
+        // Compared by index: an abandoned entry of an older term must not make the log begin before
+        // the end of a snapshot.
+        let reach =
+            |end: Option<RaftLogId>| end.filter(|end| end.index > upto.index).or(Some(upto));
         (self.purged, self.last) = (reach(self.purged), reach(self.last));
     }
 
-    /// Splits `range`, limited to the entries of the log, into the part that is only on disk and the entries in memory:
-    /// at most `count_max` and, after the first, `bytes_max` bytes.
-    pub(crate) fn read(&self, range: Range<u64>, count_max: usize, bytes_max: usize) -> (Range<u64>, Vec<Entry>) {
+    /// Splits `range`, limited to the entries of the log, into the part that is only on disk and
+    /// the entries in memory: at most `count_max` and, after the first, `bytes_max` bytes.
+    pub(crate) fn read(
+        &self,
+        range: Range<u64>,
+        count_max: usize,
+        bytes_max: usize,
+    ) -> (Range<u64>, Vec<Entry>) {
         let range = range.start.max(self.first())..range.end.min(self.next());
-        let split = self.cached_from().clamp(range.start, range.end.max(range.start));
+        let split = self
+            .cached_from()
+            .clamp(range.start, range.end.max(range.start));
         if split > range.start {
             return (range.start..split, Vec::new());
         }
-        let skip =
-            usize::try_from(split.saturating_sub(self.cached_from())).expect("the position of an entry in memory");
-        let length = usize::try_from(range.end.saturating_sub(split)).unwrap_or(usize::MAX).min(count_max);
+        let skip = usize::try_from(split.saturating_sub(self.cached_from()))
+            .expect("the position of an entry in memory");
+        let length = usize::try_from(range.end.saturating_sub(split))
+            .unwrap_or(usize::MAX)
+            .min(count_max);
         let mut entries = Vec::with_capacity(length.min(self.cached.len()));
         let mut bytes = 0;
-        for entry in self.cached.range(skip.min(self.cached.len())..).take(length) {
+        for entry in self
+            .cached
+            .range(skip.min(self.cached.len())..)
+            .take(length)
+        {
             bytes += cost(entry);
             if bytes > bytes_max && !entries.is_empty() {
                 break;
@@ -141,7 +178,10 @@ mod tests {
     use crate::types::{Command, log_id};
 
     fn entry(term: u64, index: u64, bytes: usize) -> Entry {
-        Entry { log_id: log_id(term, index), payload: Payload::Normal(Command(Bytes::from(vec![0; bytes]))) }
+        Entry {
+            log_id: log_id(term, index),
+            payload: Payload::Normal(Command(Bytes::from(vec![0; bytes]))),
+        }
     }
 
     fn cache(indexes: Range<u64>, bytes: usize) -> LogCache {
@@ -170,7 +210,11 @@ mod tests {
         assert_eq!(cache.cached_from(), 5, "entry 5 is not on disk");
         cache.evict(|_| true);
         assert!(cache.bytes <= CACHE_BYTES_MAX && cache.cached_from() < 40);
-        assert_eq!((cache.first(), cache.next()), (0, 40), "the log itself is as long as before");
+        assert_eq!(
+            (cache.first(), cache.next()),
+            (0, 40),
+            "the log itself is as long as before"
+        );
     }
 
     #[test]
@@ -178,12 +222,23 @@ mod tests {
         let mut cache = cache(0..40, 1 << 20);
         cache.evict(|_| true);
         let from = cache.cached_from();
-        assert_eq!(cache.read(3..60, 100, usize::MAX), (3..from, Vec::new()), "the entries on disk come first");
+        assert_eq!(
+            cache.read(3..60, 100, usize::MAX),
+            (3..from, Vec::new()),
+            "the entries on disk come first"
+        );
         let (cold, entries) = cache.read(from..60, 100, usize::MAX);
         assert!(cold.is_empty());
         assert_eq!(indexes(&entries), (from..40).collect::<Vec<_>>());
-        assert_eq!(indexes(&cache.read(from..40, 3, usize::MAX).1), [from, from + 1, from + 2]);
-        assert_eq!(indexes(&cache.read(from..40, 100, 1).1), [from], "the size of the first entry is not limited");
+        assert_eq!(
+            indexes(&cache.read(from..40, 3, usize::MAX).1),
+            [from, from + 1, from + 2]
+        );
+        assert_eq!(
+            indexes(&cache.read(from..40, 100, 1).1),
+            [from],
+            "the size of the first entry is not limited"
+        );
         assert_eq!(cache.read(40..60, 100, usize::MAX), (40..40, Vec::new()));
     }
 
@@ -192,7 +247,10 @@ mod tests {
         let mut cache = cache(0..5, 1);
         cache.purge(log_id(3, 99));
         assert_eq!((cache.first(), cache.next()), (100, 100));
-        assert_eq!((cache.purged(), cache.last()), (Some(log_id(3, 99)), Some(log_id(3, 99))));
+        assert_eq!(
+            (cache.purged(), cache.last()),
+            (Some(log_id(3, 99)), Some(log_id(3, 99)))
+        );
         cache.push(entry(3, 100, 1));
         assert_eq!(indexes(&cache.read(0..200, 100, usize::MAX).1), [100]);
     }

@@ -1,7 +1,8 @@
-//! Reads the log for openraft's replication and apply tasks, from memory if possible, otherwise from the WAL.
+//! Reads the log for openraft's replication and apply tasks, from memory if possible, otherwise
+//! from the WAL.
 //!
-//! Reads of the WAL block, so they run on a thread for blocking work. They happen at a start, and for a peer that is
-//! far behind.
+//! Reads of the WAL block, so they run on a thread for blocking work. They happen at a start, and
+//! for a peer that is far behind.
 
 use std::fmt::Debug;
 use std::io;
@@ -45,27 +46,43 @@ pub(crate) struct LogView {
 }
 
 impl LogView {
-    /// Whether exactly this entry was written. Between two groups of the writer, all written entries are also synced.
+    /// Whether exactly this entry was written. Between two groups of the writer, all written
+    /// entries are also synced.
     pub(crate) fn is_on_disk(&self, id: RaftLogId) -> bool {
         self.disk.log_id(id.index).map(from_wal) == Some(id)
     }
 }
 
 impl LogReader {
-    /// The first entries of `range` that the log has: at least one if there is any, at most a chunk.
+    /// The first entries of `range` that the log has: at least one if there is any, at most a
+    /// chunk.
     async fn read_chunk(&self, range: Range<u64>) -> Result<Vec<Entry>, io::Error> {
         loop {
-            let (cold, entries) = self.shared.cache.lock().read(range.clone(), CHUNK_ENTRIES_MAX, CHUNK_BYTES_MAX);
+            let (cold, entries) =
+                self.shared
+                    .cache
+                    .lock()
+                    .read(range.clone(), CHUNK_ENTRIES_MAX, CHUNK_BYTES_MAX);
             if cold.is_empty() {
                 return Ok(entries);
             }
             let disk = self.shared.disk.clone();
             let wanted = cold.start..cold.end.min(cold.start + CHUNK_ENTRIES_MAX as u64);
-            let read = self.shared.execution.blocking(move || disk.read(wanted, CHUNK_BYTES_MAX)).await;
+            let read = self
+                .shared
+                .execution
+                .blocking(move || disk.read(wanted, CHUNK_BYTES_MAX))
+                .await;
             match read.map_err(io::Error::other)? {
-                Ok(records) => return records.into_iter().map(|record| self.decode(record)).collect(),
+                Ok(records) => {
+                    return records
+                        .into_iter()
+                        .map(|record| self.decode(record))
+                        .collect();
+                }
                 // Purged since the cache was read: the log begins later now.
-                Err(wal::Error::Missing { .. }) if self.shared.cache.lock().first() > cold.start => {}
+                Err(wal::Error::Missing { .. })
+                    if self.shared.cache.lock().first() > cold.start => {}
                 Err(error) => return Err(self.fail(Error::Log(Arc::new(error)))),
             }
         }
@@ -73,7 +90,10 @@ impl LogReader {
 
     fn decode(&self, record: wal::Entry) -> Result<Entry, io::Error> {
         let payload = decode_payload(record.payload).map_err(|error| self.fail(error))?;
-        Ok(Entry { log_id: log_id(record.term, record.index), payload })
+        Ok(Entry {
+            log_id: log_id(record.term, record.index),
+            payload,
+        })
     }
 
     fn fail(&self, error: Error) -> io::Error {
@@ -91,15 +111,24 @@ impl RaftLogReader<TypeConfig> for LogReader {
         self.entries_stream(range).await.try_collect().await
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, io::Error> {
         let entries = self.read_chunk(start..end).await?;
-        // Purged since openraft chose the range, so the rest would leave a gap in the peer's log. An empty answer is
-        // sent as a heartbeat, and the peer gets a snapshot next.
-        let is_whole = entries.first().is_none_or(|first| first.log_id.index == start);
+        // Purged since openraft chose the range, so the rest would leave a gap in the peer's log.
+        // An empty answer is sent as a heartbeat, and the peer gets a snapshot next.
+        let is_whole = entries
+            .first()
+            .is_none_or(|first| first.log_id.index == start);
         Ok(if is_whole { entries } else { Vec::new() })
     }
 
-    async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = Result<Entry, io::Error>> + Send
+    async fn entries_stream<R>(
+        &mut self,
+        range: R,
+    ) -> impl Stream<Item = Result<Entry, io::Error>> + Send
     where
         R: RangeBounds<u64> + Clone + Debug + Send,
     {
@@ -110,8 +139,13 @@ impl RaftLogReader<TypeConfig> for LogReader {
                 return Ok::<_, io::Error>(None);
             }
             let entries = reader.read_chunk(start..end).await?;
-            let Some(last) = entries.last().map(|entry| entry.log_id.index) else { return Ok(None) };
-            Ok(Some((stream::iter(entries.into_iter().map(Ok)), (reader, last + 1))))
+            let Some(last) = entries.last().map(|entry| entry.log_id.index) else {
+                return Ok(None);
+            };
+            Ok(Some((
+                stream::iter(entries.into_iter().map(Ok)),
+                (reader, last + 1),
+            )))
         })
         .try_flatten()
     }
@@ -119,13 +153,21 @@ impl RaftLogReader<TypeConfig> for LogReader {
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
         let state = *self.shared.state.lock();
         Ok(state.voted_for.map(|member| {
-            let vote = if state.is_vote_committed { Vote::new_committed } else { Vote::new };
+            let vote = if state.is_vote_committed {
+                Vote::new_committed
+            } else {
+                Vote::new
+            };
             vote(state.term, member)
         }))
     }
 
-    /// The last entry of each term in the range, from the index instead of openraft's binary search over entries.
-    async fn get_key_log_ids(&mut self, range: RangeInclusive<RaftLogId>) -> Result<Vec<RaftLogId>, io::Error> {
+    /// The last entry of each term in the range, from the index instead of openraft's binary search
+    /// over entries.
+    async fn get_key_log_ids(
+        &mut self,
+        range: RangeInclusive<RaftLogId>,
+    ) -> Result<Vec<RaftLogId>, io::Error> {
         let (first, last) = range.into_inner();
         let mut keys = Vec::new();
         let mut term = first.leader_id.term;

@@ -1,6 +1,8 @@
-//! openraft's log store: the newest entries in memory, all of them in the WAL, and one writer thread between.
+//! openraft's log store: the newest entries in memory, all of them in the WAL, and one writer
+//! thread between.
 //!
-//! Votes, entries and commit marks go through the one queue of that thread, so they reach the disk in order.
+//! Votes, entries and commit marks go through the one queue of that thread, so they reach the disk
+//! in order.
 //!
 //! | call | returns | durable |
 //! |---|---|---|
@@ -39,25 +41,33 @@ pub(crate) struct LogStore {
     pub(crate) writer: Arc<LogWriter>,
     pub(crate) completions: Completions,
     flushed: watch::Receiver<Flushed>,
-    /// The newest state that is durable or being installed. One that came from a peer may be ahead of the log.
+    /// The newest state that is durable or being installed. One that came from a peer may be ahead
+    /// of the log.
     installing: Option<RaftLogId>,
 }
 
 impl LogWriter {
-    /// Records durably that the state will become `durable`, which came from another member and may be ahead of the log.
+    /// Records durably that the state will become `durable`, which came from another member and may
+    /// be ahead of the log.
     ///
     /// # Errors
     ///
     /// As [`Self::settled`].
     pub(crate) async fn installing(&self, durable: &Durable) -> Result<(), io::Error> {
-        let mark = |done| wal::Request::SaveSnapshot { snapshot: durable.mark(), done };
+        let mark = |done| wal::Request::SaveSnapshot {
+            snapshot: durable.mark(),
+            done,
+        };
         self.settled(mark).await.map_err(io::Error::other)
     }
 }
 
 impl Durable {
     pub(crate) fn mark(&self) -> wal::Snapshot {
-        wal::Snapshot { log_id: to_wal(self.last), data: encode_stored_membership(&self.membership) }
+        wal::Snapshot {
+            log_id: to_wal(self.last),
+            data: encode_stored_membership(&self.membership),
+        }
     }
 }
 
@@ -76,7 +86,10 @@ impl LogStore {
         let execution = opened.execution();
         let (log, recovered) = opened.of(identity)?;
         if let Some(torn) = recovered.torn {
-            tracing::warn!(?torn, "removed an interrupted write from the end of the log");
+            tracing::warn!(
+                ?torn,
+                "removed an interrupted write from the end of the log"
+            );
         }
         let cache = LogCache::new(recovered.purged.map(from_wal), recovered.last.map(from_wal));
         let view = Arc::new(LogView {
@@ -92,9 +105,22 @@ impl LogStore {
             Box::new(move |error| view.fault.report(Error::Log(error)))
         };
         let writer = Arc::new(execution.write_log(log, on_fault)?);
-        let thread = LogThread { view: view.clone(), writer: writer.clone(), execution };
+        let thread = LogThread {
+            view: view.clone(),
+            writer: writer.clone(),
+            execution,
+        };
         let installing = recovered.snapshot.map(|mark| from_wal(mark.log_id));
-        Ok((Self { view, writer, completions: Completions::default(), flushed, installing }, thread))
+        Ok((
+            Self {
+                view,
+                writer,
+                completions: Completions::default(),
+                flushed,
+                installing,
+            },
+            thread,
+        ))
     }
 
     /// Whether the log has neither an entry nor a vote: the first start of a member.
@@ -102,7 +128,8 @@ impl LogStore {
         self.view.cache.lock().last().is_none() && self.view.state.lock().voted_for.is_none()
     }
 
-    /// Compares the state with the log. Only a state that came from a peer may be ahead; then the log begins after it.
+    /// Compares the state with the log. Only a state that came from a peer may be ahead; then the
+    /// log begins after it.
     ///
     /// # Errors
     ///
@@ -111,26 +138,37 @@ impl LogStore {
     pub(crate) fn reconcile(&self, applied: Option<RaftLogId>) -> Result<(), Error> {
         let mut cache = self.view.cache.lock();
         check_reach(cache.first(), applied)?;
-        let Some(applied) = applied else { return Ok(()) };
+        let Some(applied) = applied else {
+            return Ok(());
+        };
         match self.view.disk.log_id(applied.index).map(from_wal) {
             Some(found) if found == applied => Ok(()),
-            // The process ended before the log was purged. Its entries there and after it were never committed.
+            // The process ended before the log was purged. Its entries there and after it were
+            // never committed.
             Some(_) | None if self.installing == Some(applied) => {
                 *cache = LogCache::new(Some(applied), None);
-                self.writer.submit(wal::Request::Purge { upto: to_wal(applied), done: Box::new(drop) });
+                self.writer.submit(wal::Request::Purge {
+                    upto: to_wal(applied),
+                    done: Box::new(drop),
+                });
                 Ok(())
             }
-            None => {
-                Err(Error::StateAheadOfLog { applied: model_log_id(applied), last: cache.last().map(model_log_id) })
-            }
-            Some(found) => {
-                Err(Error::StateConflictsWithLog { applied: model_log_id(applied), found: model_log_id(found) })
-            }
+            None => Err(Error::StateAheadOfLog {
+                applied: model_log_id(applied),
+                last: cache.last().map(model_log_id),
+            }),
+            Some(found) => Err(Error::StateConflictsWithLog {
+                applied: model_log_id(applied),
+                found: model_log_id(found),
+            }),
         }
     }
 
     pub(crate) fn commit_mark(&self) -> CommitMark {
-        CommitMark { view: self.view.clone(), writer: self.writer.clone() }
+        CommitMark {
+            view: self.view.clone(),
+            writer: self.writer.clone(),
+        }
     }
 
     /// Changes the record beside the entries, and returns the new one.
@@ -146,11 +184,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
         let cache = self.view.cache.lock();
-        Ok(LogState { last_purged_log_id: cache.purged(), last_log_id: cache.last() })
+        Ok(LogState {
+            last_purged_log_id: cache.purged(),
+            last_log_id: cache.last(),
+        })
     }
 
     async fn get_log_reader(&mut self) -> LogReader {
-        LogReader { shared: self.view.clone() }
+        LogReader {
+            shared: self.view.clone(),
+        }
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
@@ -163,7 +206,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if model::seeded_bug("vote that is not saved") {
             return Ok(());
         }
-        let save = |done| wal::Request::SaveState { state, done: Some(done) };
+        let save = |done| wal::Request::SaveState {
+            state,
+            done: Some(done),
+        };
         self.writer.settled(save).await.map_err(io::Error::other)
     }
 
@@ -174,8 +220,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         } else {
             committed
         };
-        // No caller waits for it, and a separate request would wake the writer once more for every group. So it is
-        // written with the next entries.
+        // No caller waits for it, and a separate request would wake the writer once more for every
+        // group. So it is written with the next entries.
         self.update_state(|state| state.commit = committed.map(to_wal));
         self.view.committed.notify_one();
         Ok(())
@@ -186,7 +232,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(self.view.state.lock().commit.map(from_wal))
     }
 
-    async fn append<I>(&mut self, entries: I, flushed: IOFlushed<TypeConfig>) -> Result<(), io::Error>
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        flushed: IOFlushed<TypeConfig>,
+    ) -> Result<(), io::Error>
     where
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
@@ -197,7 +247,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let mut cache = self.view.cache.lock();
             for entry in entries {
                 let RaftLogId { leader_id, index } = entry.log_id;
-                records.push(wal::Entry { term: leader_id.term, index, payload: encode_payload(&entry.payload) });
+                records.push(wal::Entry {
+                    term: leader_id.term,
+                    index,
+                    payload: encode_payload(&entry.payload),
+                });
                 cache.push(entry);
             }
             cache.evict(|id| self.view.is_on_disk(id));
@@ -209,18 +263,27 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         };
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("acknowledgement before fsync") {
-            self.writer.submit(wal::Request::Append { state: None, entries: records, done: Box::new(drop) });
+            self.writer.submit(wal::Request::Append {
+                state: None,
+                entries: records,
+                done: Box::new(drop),
+            });
             flushed.io_completed(Ok(()));
             return Ok(());
         }
-        let (view, completions) = (self.view.clone(), self.completions.clone());
+        let view = self.view.clone();
+        let completions = self.completions.clone();
         let number = completions.begin(last, flushed);
         let done = move |result: Result<(), Arc<wal::Error>>| match result {
             Ok(()) => completions.succeed(number, |id| view.is_on_disk(id)),
             Err(error) => completions.fail(&error),
         };
         let state = Some(*self.view.state.lock());
-        self.writer.submit(wal::Request::Append { state, entries: records, done: Box::new(done) });
+        self.writer.submit(wal::Request::Append {
+            state,
+            entries: records,
+            done: Box::new(done),
+        });
         Ok(())
     }
 
@@ -230,8 +293,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             return Ok(());
         }
         let committed = self.view.state.lock().commit.map(from_wal);
-        if let Some(committed) = committed.filter(|committed| last.is_none_or(|last| last.index < committed.index)) {
-            self.view.fault.report(Error::CommittedEntryReplaced(model_log_id(committed)));
+        if let Some(committed) =
+            committed.filter(|committed| last.is_none_or(|last| last.index < committed.index))
+        {
+            self.view
+                .fault
+                .report(Error::CommittedEntryReplaced(model_log_id(committed)));
             return Err(io::Error::other("a committed entry cannot be truncated"));
         }
         self.view.cache.lock().truncate_after(last);
@@ -241,16 +308,26 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn purge(&mut self, upto: RaftLogId) -> Result<(), io::Error> {
         let snapshot = {
             let flushed = self.flushed.borrow();
-            let durable = flushed.durable.as_ref().filter(|durable| durable.last.index >= upto.index);
-            let durable =
-                durable.ok_or_else(|| io::Error::other(format!("purge to {upto} before the state is on disk")))?;
+            let durable = flushed
+                .durable
+                .as_ref()
+                .filter(|durable| durable.last.index >= upto.index);
+            let durable = durable.ok_or_else(|| {
+                io::Error::other(format!("purge to {upto} before the state is on disk"))
+            })?;
             durable.mark()
         };
         self.view.cache.lock().purge(upto);
-        // No caller waits for it: segments are deleted when both marks are on disk, and a failure reaches the fault
-        // callback.
-        self.writer.submit(wal::Request::SaveSnapshot { snapshot, done: Box::new(drop) });
-        self.writer.submit(wal::Request::Purge { upto: to_wal(upto), done: Box::new(drop) });
+        // No caller waits for it: segments are deleted when both marks are on disk, and a failure
+        // reaches the fault callback.
+        self.writer.submit(wal::Request::SaveSnapshot {
+            snapshot,
+            done: Box::new(drop),
+        });
+        self.writer.submit(wal::Request::Purge {
+            upto: to_wal(upto),
+            done: Box::new(drop),
+        });
         Ok(())
     }
 }
@@ -269,8 +346,14 @@ impl LogThread {
     ///
     /// [`Error::Log`].
     pub(crate) async fn stop(self) -> Result<(), Error> {
-        self.writer.submit(wal::Request::SaveState { state: *self.view.state.lock(), done: None });
-        let result = self.writer.settled(|done| wal::Request::Shutdown { done }).await;
+        self.writer.submit(wal::Request::SaveState {
+            state: *self.view.state.lock(),
+            done: None,
+        });
+        let result = self
+            .writer
+            .settled(|done| wal::Request::Shutdown { done })
+            .await;
         // Dropping the last handle joins the thread, which has no work left.
         let _ = self.execution.blocking(move || drop(self.writer)).await;
         result.map_err(Error::Log)

@@ -39,24 +39,33 @@ impl LogWriter {
     /// # Errors
     ///
     /// The error that ended the log, which has been reported.
-    pub(crate) async fn settled(&self, with: impl FnOnce(wal::Done) -> wal::Request) -> Result<(), Arc<wal::Error>> {
+    pub(crate) async fn settled(
+        &self,
+        with: impl FnOnce(wal::Done) -> wal::Request,
+    ) -> Result<(), Arc<wal::Error>> {
         let (settled, outcome) = oneshot::channel();
         self.submit(with(Box::new(move |result| drop(settled.send(result)))));
-        outcome.await.unwrap_or_else(|_dropped| Err(Arc::new(wal::Error::Stopped)))
+        outcome
+            .await
+            .unwrap_or_else(|_dropped| Err(Arc::new(wal::Error::Stopped)))
     }
 
     pub(crate) fn submit(&self, request: wal::Request) {
         match self {
             Self::Thread(writer) => writer.submit(request),
-            // A task cannot wait here, and openraft never queues so many requests. A dropped request reports that to
-            // its sender.
+            // A task cannot wait here, and openraft never queues so many requests. A dropped
+            // request reports that to its sender.
             Self::Task(sender) => drop(sender.try_send(request)),
         }
     }
 }
 
 /// Commits until all senders are gone.
-async fn run(mut committer: wal::Committer, mut requests: mpsc::Receiver<wal::Request>, delay: SyncDelay) {
+async fn run(
+    mut committer: wal::Committer,
+    mut requests: mpsc::Receiver<wal::Request>,
+    delay: SyncDelay,
+) {
     let mut group = Vec::new();
     while requests.recv_many(&mut group, wal::QUEUE_LENGTH).await > 0 {
         if group.iter().any(is_waited_for) {
@@ -71,7 +80,9 @@ async fn run(mut committer: wal::Committer, mut requests: mpsc::Receiver<wal::Re
 fn is_waited_for(request: &wal::Request) -> bool {
     match request {
         wal::Request::SaveState { done, .. } => done.is_some(),
-        wal::Request::Append { .. } | wal::Request::SaveSnapshot { .. } | wal::Request::Shutdown { .. } => true,
+        wal::Request::Append { .. }
+        | wal::Request::SaveSnapshot { .. }
+        | wal::Request::Shutdown { .. } => true,
         wal::Request::Purge { .. } => false,
     }
 }

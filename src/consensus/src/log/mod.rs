@@ -1,4 +1,5 @@
-//! The replicated log: openraft's log store over the crate `wal`, its writer, and the record of its owner.
+//! The replicated log: openraft's log store over the crate `wal`, its writer, and the record of its
+//! owner.
 
 pub(crate) mod commit_mark;
 pub(crate) mod completions;

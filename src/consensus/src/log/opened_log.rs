@@ -1,4 +1,5 @@
-//! The location of a member's log, and the open log. A start reads it first, because it names the owner of the data.
+//! The location of a member's log, and the open log. A start reads it first, because it names the
+//! owner of the data.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -56,13 +57,15 @@ impl LogPlace {
     /// [`Error::Log`], [`Error::UnsupportedLevel`].
     pub fn open(self) -> Result<OpenedLog, Error> {
         let is_there = wal::Log::exists(&*self.fs, &self.dir).map_err(failed)?;
-        let open = || wal::Log::open(self.fs.clone(), &self.dir, self.options.clone()).map_err(failed);
+        let open =
+            || wal::Log::open(self.fs.clone(), &self.dir, self.options.clone()).map_err(failed);
         let found = is_there.then(open).transpose()?;
         Ok(OpenedLog { place: self, found })
     }
 }
 
-/// The reason why a log cannot be opened. A segment's format number is the level that introduced the format.
+/// The reason why a log cannot be opened. A segment's format number is the level that introduced
+/// the format.
 fn failed(error: wal::Error) -> Error {
     if let wal::Error::UnknownFormat { found, .. } = error
         && let Err(unsupported) = Level::new(found).check_data()
@@ -86,7 +89,10 @@ impl OpenedLog {
     ///
     /// [`Error::Corrupt`].
     pub fn owner(&self) -> Result<Option<Owner>, Error> {
-        self.found.as_ref().map(|(_, recovered)| Owner::decode(recovered.metadata.clone())).transpose()
+        self.found
+            .as_ref()
+            .map(|(_, recovered)| Owner::decode(recovered.metadata.clone()))
+            .transpose()
     }
 
     /// Whether there is no log, or it never had an entry or a state.
@@ -95,25 +101,36 @@ impl OpenedLog {
         self.last().is_none()
     }
 
-    /// The last entry, or the last purged one. A joining member may have neither, but a state that ends with this
-    /// entry: the log records it before the state is installed.
+    /// The last entry, or the last purged one. A joining member may have neither, but a state that
+    /// ends with this entry: the log records it before the state is installed.
     #[must_use]
     pub fn last(&self) -> Option<LogId> {
         let (_, recovered) = self.found.as_ref()?;
         let installing = recovered.snapshot.as_ref().map(|mark| mark.log_id);
-        recovered.last.or(installing).map(|last| model_log_id(from_wal(last)))
+        recovered
+            .last
+            .or(installing)
+            .map(|last| model_log_id(from_wal(last)))
     }
 
     /// Index of the first entry, or of the next one if there is none.
     pub(crate) fn first(&self) -> u64 {
-        next(self.found.as_ref().and_then(|(_, recovered)| recovered.purged).map(from_wal))
+        next(
+            self.found
+                .as_ref()
+                .and_then(|(_, recovered)| recovered.purged)
+                .map(from_wal),
+        )
     }
 
-    /// Whether the state can be rebuilt from the log alone: it has all entries from the first one on, and no state of
-    /// another member has replaced any.
+    /// Whether the state can be rebuilt from the log alone: it has all entries from the first one
+    /// on, and no state of another member has replaced any.
     pub(crate) fn is_whole(&self) -> bool {
-        let Some((log, recovered)) = &self.found else { return false };
-        let holds = |mark: &wal::Snapshot| log.reader().log_id(mark.log_id.index) == Some(mark.log_id);
+        let Some((log, recovered)) = &self.found else {
+            return false;
+        };
+        let holds =
+            |mark: &wal::Snapshot| log.reader().log_id(mark.log_id.index) == Some(mark.log_id);
         recovered.purged.is_none() && recovered.snapshot.as_ref().is_none_or(holds)
     }
 
@@ -127,15 +144,22 @@ impl OpenedLog {
         first: u64,
         mut each: impl FnMut(Vec<Entry>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let Some((log, _)) = &self.found else { return Ok(()) };
+        let Some((log, _)) = &self.found else {
+            return Ok(());
+        };
         let reader = log.reader();
         let mut rest = reader.range();
         rest.start = rest.start.max(first);
         while !rest.is_empty() {
-            let entries = reader.read(rest.clone(), READ_BYTES).map_err(|error| Error::Log(Arc::new(error)))?;
+            let entries = reader
+                .read(rest.clone(), READ_BYTES)
+                .map_err(|error| Error::Log(Arc::new(error)))?;
             rest.start += entries.len() as u64;
             let decode = |entry: wal::Entry| -> Result<Entry, Error> {
-                Ok(Entry { log_id: from_wal(entry.log_id()), payload: decode_payload(entry.payload)? })
+                Ok(Entry {
+                    log_id: from_wal(entry.log_id()),
+                    payload: decode_payload(entry.payload)?,
+                })
             };
             each(entries.into_iter().map(decode).collect::<Result<_, _>>()?)?;
         }
@@ -148,8 +172,13 @@ impl OpenedLog {
     ///
     /// [`Error::Corrupt`], [`Error::Log`].
     pub(crate) fn newest_membership(&self) -> Result<Option<StoredMembership>, Error> {
-        let mark = self.found.as_ref().and_then(|(_, recovered)| recovered.snapshot.as_ref());
-        let mut newest = mark.map(|mark| decode_stored_membership(mark.data.clone())).transpose()?;
+        let mark = self
+            .found
+            .as_ref()
+            .and_then(|(_, recovered)| recovered.snapshot.as_ref());
+        let mut newest = mark
+            .map(|mark| decode_stored_membership(mark.data.clone()))
+            .transpose()?;
         self.read_from(0, |entries| {
             for entry in entries {
                 if let Payload::Membership(membership) = entry.payload {
@@ -167,15 +196,21 @@ impl OpenedLog {
     ///
     /// [`Error::Log`].
     pub(crate) fn note_installing(&mut self, durable: &Durable) -> Result<(), Error> {
-        let Some((log, recovered)) = &mut self.found else { return Ok(()) };
+        let Some((log, recovered)) = &mut self.found else {
+            return Ok(());
+        };
         let mark = durable.mark();
         if recovered.state.term < mark.log_id.term {
             let member = Owner::decode(recovered.metadata.clone())?.member;
             recovered.state.term = mark.log_id.term;
-            (recovered.state.voted_for, recovered.state.is_vote_committed) = (Some(member.get()), false);
+            (recovered.state.voted_for, recovered.state.is_vote_committed) =
+                (Some(member.get()), false);
         }
         recovered.snapshot = Some(mark.clone());
-        let noted = log.save_snapshot(mark).and_then(|()| log.save_state(recovered.state)).and_then(|()| log.flush());
+        let noted = log
+            .save_snapshot(mark)
+            .and_then(|()| log.save_state(recovered.state))
+            .and_then(|()| log.flush());
         noted.map_err(|error| Error::Log(Arc::new(error)))
     }
 
@@ -188,8 +223,12 @@ impl OpenedLog {
         if let Some(owner) = self.owner()? {
             return Ok(owner.member);
         }
-        let (place, drawn) = (self.place.clone(), MemberId::new(secret()[0].max(1)));
-        let known = self.execution().blocking(move || member_id_file::read(&*place.fs, &place.dir)).await??;
+        let place = self.place.clone();
+        let drawn = MemberId::new(secret()[0].max(1));
+        let known = self
+            .execution()
+            .blocking(move || member_id_file::read(&*place.fs, &place.dir))
+            .await??;
         match known {
             Some(id) => Ok(id),
             None => self.keep_waiting_id(drawn).await.map(|()| drawn),
@@ -199,18 +238,30 @@ impl OpenedLog {
     /// Stores durably the id that a member without a log will have.
     pub(crate) async fn keep_waiting_id(&self, id: MemberId) -> Result<(), Error> {
         let place = self.place.clone();
-        self.execution().blocking(move || member_id_file::write(&*place.fs, &place.dir, id)).await?
+        self.execution()
+            .blocking(move || member_id_file::write(&*place.fs, &place.dir, id))
+            .await?
     }
 
-    /// Returns the log. Creates it if there was none, or if a blank one was created for another cluster or id, whose
-    /// votes are useless here.
+    /// Returns the log. Creates it if there was none, or if a blank one was created for another
+    /// cluster or id, whose votes are useless here.
     ///
     /// # Errors
     ///
     /// [`Error::ForeignData`] when it belongs to another member; [`Error::Log`].
     pub(crate) fn of(self, identity: Owner) -> Result<(wal::Log, wal::Recovered), Error> {
-        let (owner, is_blank) = (self.owner()?, self.is_blank());
-        let Self { place: LogPlace { fs, dir, options, execution: _ }, found } = self;
+        let owner = self.owner()?;
+        let is_blank = self.is_blank();
+        let Self {
+            place:
+                LogPlace {
+                    fs,
+                    dir,
+                    options,
+                    execution: _,
+                },
+            found,
+        } = self;
         let found = match found {
             Some(_) if is_blank && owner != Some(identity) => {
                 drop(found);
@@ -225,22 +276,28 @@ impl OpenedLog {
                 owner.map_or(Ok(()), |owner| identity.check(owner))?;
                 found
             }
-            None => wal::Log::create(Arc::clone(&fs), &dir, &identity.encode(), options).map_err(failed)?,
+            None => wal::Log::create(Arc::clone(&fs), &dir, &identity.encode(), options)
+                .map_err(failed)?,
         };
-        // Before anything is written to the log: a member that loses its log later must not get this id again.
+        // Before anything is written to the log: a member that loses its log later must not get
+        // this id again.
         member_id_file::forget(&*fs, &dir)?;
         Ok(log)
     }
 }
 
-/// Checks that a state whose last entry is `applied` leaves no gap before `first`, the first entry of the log.
+/// Checks that a state whose last entry is `applied` leaves no gap before `first`, the first entry
+/// of the log.
 ///
 /// # Errors
 ///
 /// [`Error::LogBehindState`].
 pub(crate) fn check_reach(first: u64, applied: Option<RaftLogId>) -> Result<(), Error> {
     if next(applied) < first {
-        return Err(Error::LogBehindState { applied: applied.map(model_log_id), first: LogIndex::new(first) });
+        return Err(Error::LogBehindState {
+            applied: applied.map(model_log_id),
+            first: LogIndex::new(first),
+        });
     }
     Ok(())
 }

@@ -37,10 +37,15 @@ impl Owner {
     /// [`Error::Corrupt`] for an unknown format.
     pub fn decode(mut metadata: Bytes) -> Result<Self, Error> {
         if metadata.len() != LENGTH || metadata.get_u8() != FORMAT {
-            return Err(Error::Corrupt("the log names its owner in an unknown format"));
+            return Err(Error::Corrupt(
+                "the log names its owner in an unknown format",
+            ));
         }
         let cluster = ClusterId::new(metadata.get_u64_le());
-        Ok(Self { cluster, member: MemberId::new(metadata.get_u64_le()) })
+        Ok(Self {
+            cluster,
+            member: MemberId::new(metadata.get_u64_le()),
+        })
     }
 
     /// Checks that `found` is the same owner.
@@ -52,8 +57,16 @@ impl Owner {
         if found == self {
             return Ok(());
         }
-        let Self { cluster: found_cluster, member: found_member } = found;
-        Err(Error::ForeignData { found_cluster, found_member, cluster: self.cluster, member: self.member })
+        let Self {
+            cluster: found_cluster,
+            member: found_member,
+        } = found;
+        Err(Error::ForeignData {
+            found_cluster,
+            found_member,
+            cluster: self.cluster,
+            member: self.member,
+        })
     }
 }
 
@@ -61,7 +74,10 @@ impl Owner {
 mod tests {
     use super::*;
 
-    const MINE: Owner = Owner { cluster: ClusterId::new(0x11), member: MemberId::new(0x22) };
+    const MINE: Owner = Owner {
+        cluster: ClusterId::new(0x11),
+        member: MemberId::new(0x22),
+    };
 
     #[test]
     fn metadata_comes_back() {
@@ -71,14 +87,25 @@ mod tests {
 
     #[test]
     fn another_owner_is_refused_by_name() {
-        let error = MINE.check(Owner { member: MemberId::new(0x33), ..MINE }).unwrap_err();
-        assert_eq!(error.to_string(), "data directory of member 33 of cluster 11, started as member 22 of cluster 11");
+        let error = MINE
+            .check(Owner {
+                member: MemberId::new(0x33),
+                ..MINE
+            })
+            .unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "data directory of member 33 of cluster 11, started as member 22 of cluster 11"
+        );
     }
 
     #[test]
     fn metadata_that_is_none_is_refused() {
         for bytes in [&b""[..], b"\x02aaaaaaaabbbbbbbb", b"\x01aaaaaaaabbbbbbb"] {
-            assert!(matches!(Owner::decode(Bytes::copy_from_slice(bytes)), Err(Error::Corrupt(_))));
+            assert!(matches!(
+                Owner::decode(Bytes::copy_from_slice(bytes)),
+                Err(Error::Corrupt(_))
+            ));
         }
     }
 }

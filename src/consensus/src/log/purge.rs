@@ -10,12 +10,13 @@ use crate::snapshot::Flushed;
 use crate::snapshot::log_retention::LogRetention;
 use crate::snapshot::slow_followers::SlowFollowers;
 
-/// Maximum number of flushes whose log is kept for members that receive a snapshot. By default each is 10,000 entries
-/// or 64 MiB.
+/// Maximum number of flushes whose log is kept for members that receive a snapshot. By default each
+/// is 10,000 entries or 64 MiB.
 const FLUSHES_KEPT_MAX: u32 = 128;
 
-/// Makes openraft take a snapshot, and purge the log up to it except for `kept_entries`, whenever a newer state is
-/// durable and no member needs the log, or the disk has no space for more of it. Runs until either side stops.
+/// Makes openraft take a snapshot, and purge the log up to it except for `kept_entries`, whenever a
+/// newer state is durable and no member needs the log, or the disk has no space for more of it.
+/// Runs until either side stops.
 pub(crate) async fn purge(
     raft: Raft,
     mut flushed: watch::Receiver<Flushed>,
@@ -23,14 +24,18 @@ pub(crate) async fn purge(
     kept_entries: u64,
 ) {
     let purgeable = |flushed: &Flushed| {
-        flushed.durable.as_ref().map_or(0, |durable| durable.last.index.saturating_sub(kept_entries))
+        flushed
+            .durable
+            .as_ref()
+            .map_or(0, |durable| durable.last.index.saturating_sub(kept_entries))
     };
     // Entries that were kept for others before the restart.
     let left = purgeable(&flushed.borrow_and_update());
     if left > 0 && raft.trigger().purge_log(left).await.is_err() {
         return;
     }
-    let (mut kept, mut slow_followers) = (0, SlowFollowers::default());
+    let mut kept = 0;
+    let mut slow_followers = SlowFollowers::default();
     while flushed.changed().await.is_ok() {
         let (goal, lacks_room) = {
             let flushed = flushed.borrow_and_update();
@@ -38,7 +43,8 @@ pub(crate) async fn purge(
         };
         if !lacks_room && kept < FLUSHES_KEPT_MAX && log_retention.need_the_log() {
             kept += 1;
-            // A member that receives a snapshot lacks entries meanwhile, which does not mean that it is slow.
+            // A member that receives a snapshot lacks entries meanwhile, which does not mean that
+            // it is slow.
             slow_followers = SlowFollowers::default();
             continue;
         }
@@ -58,6 +64,10 @@ fn progress(raft: &Raft) -> (BTreeMap<u64, u64>, u64) {
     let data = raft.data_metrics();
     let data = data.borrow_watched();
     let members = data.replication.iter().flatten();
-    let matched = members.map(|(member, matched)| (*member, matched.as_ref().map_or(0, |matched| matched.index)));
-    (matched.collect(), data.last_log.as_ref().map_or(0, |last| last.index))
+    let matched = members
+        .map(|(member, matched)| (*member, matched.as_ref().map_or(0, |matched| matched.index)));
+    (
+        matched.collect(),
+        data.last_log.as_ref().map_or(0, |last| last.index),
+    )
 }

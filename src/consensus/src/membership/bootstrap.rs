@@ -1,10 +1,11 @@
 //! Search for the cluster of a member that has no log.
 //!
-//! The member asks at all addresses in its settings. If it finds a cluster, it asks the leader for admission. If all
-//! listed members are waiting too, they found a cluster: each computes it from the ids and addresses that they
-//! exchange, with the same result. Two consecutive complete rounds must agree. Between them every listed disk was empty
-//! at one moment, so no empty cluster can appear beside a running one. A member also founds no cluster while it gets
-//! calls from members of a cluster that its settings do not list.
+//! The member asks at all addresses in its settings. If it finds a cluster, it asks the leader for
+//! admission. If all listed members are waiting too, they found a cluster: each computes it from
+//! the ids and addresses that they exchange, with the same result. Two consecutive complete rounds
+//! must agree. Between them every listed disk was empty at one moment, so no empty cluster can
+//! appear beside a running one. A member also founds no cluster while it gets calls from members of
+//! a cluster that its settings do not list.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 use transport::{Absent, Answer, Dialer, Header, Peer, PeerCall, PeerReply, ProbeResponse};
 
 use crate::log::owner::Owner;
-use crate::membership::probe::{PROBE_TIMEOUT, header_of_stranger, is_waiting, leader_of, probe_all};
+use crate::membership::probe::{
+    PROBE_TIMEOUT, header_of_stranger, is_waiting, leader_of, probe_all,
+};
 use crate::membership::roster::Member;
 use crate::peers::frames;
 use crate::types::{MemberInfo, VotingRole};
@@ -31,11 +34,13 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// Timeout of the admission by the leader.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time after which a reason to wait is logged, because all members may be starting; and interval of the repetition.
+/// Time after which a reason to wait is logged, because all members may be starting; and interval
+/// of the repetition.
 const QUIET: Duration = Duration::from_secs(5);
 const REMIND_AFTER: Duration = Duration::from_secs(60);
 
-/// Time for which a call proves that the caller's cluster is running. Its members call several times a second.
+/// Time for which a call proves that the caller's cluster is running. Its members call several
+/// times a second.
 const CALL_COUNTS_FOR: Duration = Duration::from_secs(10);
 
 /// Serves a peer to the other members. Each call replaces the previous peer.
@@ -52,7 +57,8 @@ pub struct NewMember {
     pub token: String,
     /// Reason why it can only join a cluster; none if it may found one with the others.
     pub joins_only: Option<&'static str>,
-    /// Time for which it can be called before it founds a cluster, so that members of an existing cluster can call it.
+    /// Time for which it can be called before it founds a cluster, so that members of an existing
+    /// cluster can call it.
     pub listens_for: Duration,
     /// Derives the id of a new cluster from the ids of its first members.
     pub cluster_id: fn(&[MemberId]) -> ClusterId,
@@ -79,8 +85,8 @@ enum Found {
     Nothing(String),
 }
 
-/// Waits until this member belongs to a cluster or can found one. `log` must be blank. Meanwhile it answers the probes
-/// of other members.
+/// Waits until this member belongs to a cluster or can found one. `log` must be blank. Meanwhile it
+/// answers the probes of other members.
 ///
 /// # Errors
 ///
@@ -94,10 +100,25 @@ pub async fn find_cluster(
 ) -> Result<Bootstrap, Error> {
     let id = log.waiting_id().await?;
     #[cfg(feature = "seeded-bugs")]
-    let id = if model::seeded_bug("id kept after a lost log") { id_of(&new_member.info) } else { id };
-    let peers = new_member.others.values().map(|urls| dialer.dial(urls)).collect();
-    let mut search = Search { id, new_member, dialer, peers, calls: Calls::default() };
-    let (mut founders, mut report) = (None, Report::default());
+    let id = if model::seeded_bug("id kept after a lost log") {
+        id_of(&new_member.info)
+    } else {
+        id
+    };
+    let peers = new_member
+        .others
+        .values()
+        .map(|urls| dialer.dial(urls))
+        .collect();
+    let mut search = Search {
+        id,
+        new_member,
+        dialer,
+        peers,
+        calls: Calls::default(),
+    };
+    let mut founders = None;
+    let mut report = Report::default();
     serve(search.waiting());
     let founds_from = Instant::now() + new_member.listens_for;
     loop {
@@ -116,11 +137,17 @@ pub async fn find_cluster(
                 serve(search.waiting());
             }
             Found::Founders(_) if Instant::now() < founds_from => sleep_until(founds_from).await,
-            Found::Founders(found) if founders.as_ref() == Some(&found) || new_member.others.is_empty() => {
+            Found::Founders(found)
+                if founders.as_ref() == Some(&found) || new_member.others.is_empty() =>
+            {
                 // From here on this member has a cluster, but cannot answer for it yet.
                 serve(Arc::new(Absent));
                 let initial_cluster = search.initial_cluster(found);
-                let names: Vec<_> = initial_cluster.members.values().map(|info| info.name.as_str()).collect();
+                let names: Vec<_> = initial_cluster
+                    .members
+                    .values()
+                    .map(|info| info.name.as_str())
+                    .collect();
                 let cluster = initial_cluster.identity.cluster.get();
                 tracing::info!(
                     cluster = format_args!("{cluster:x}"),
@@ -142,7 +169,12 @@ pub async fn find_cluster(
 /// A new id for a member that has lost its data.
 #[cfg(feature = "seeded-bugs")]
 fn id_of(info: &MemberInfo) -> MemberId {
-    MemberId::new(info.peer_urls.concat().bytes().fold(1, |id: u64, byte| id.wrapping_mul(31) + u64::from(byte)))
+    MemberId::new(
+        info.peer_urls
+            .concat()
+            .bytes()
+            .fold(1, |id: u64, byte| id.wrapping_mul(31) + u64::from(byte)),
+    )
 }
 
 /// Log of the reason why this member waits.
@@ -158,7 +190,10 @@ impl Report {
     fn note(&mut self, reason: String) {
         let now = Instant::now();
         if self.reason != reason {
-            *self = Self { reason, due: Some(now + QUIET) };
+            *self = Self {
+                reason,
+                due: Some(now + QUIET),
+            };
         } else if self.due.is_some_and(|due| now >= due) {
             tracing::warn!("{}", self.reason);
             self.due = Some(now + REMIND_AFTER);
@@ -180,7 +215,9 @@ impl Calls {
     /// The cluster whose members call this one.
     fn cluster(&self) -> Option<u64> {
         let latest = *self.0.lock();
-        latest.filter(|(_, at)| at.elapsed() < CALL_COUNTS_FOR).map(|(cluster, _)| cluster)
+        latest
+            .filter(|(_, at)| at.elapsed() < CALL_COUNTS_FOR)
+            .map(|(cluster, _)| cluster)
     }
 }
 
@@ -195,9 +232,20 @@ impl Peer for Waiting {
     /// A member that a cluster calls founds no other one, so the others must not found one with it.
     fn probe(&self, _timeout: Duration) -> Answer<ProbeResponse> {
         let votes = self.member.votes && self.calls.cluster().is_none();
-        let member = Member { votes, ..self.member.clone() };
-        let (member_id, members, token) = (member.id.get(), vec![frames::member(&member)], self.token.clone());
-        future::ready(Ok(ProbeResponse { member_id, members, token, ..ProbeResponse::default() })).boxed()
+        let member = Member {
+            votes,
+            ..self.member.clone()
+        };
+        let member_id = member.id.get();
+        let members = vec![frames::member(&member)];
+        let token = self.token.clone();
+        future::ready(Ok(ProbeResponse {
+            member_id,
+            members,
+            token,
+            ..ProbeResponse::default()
+        }))
+        .boxed()
     }
 
     /// Notes the calls of a leader, and of a member without one.
@@ -221,29 +269,56 @@ struct Search<'a> {
 impl Search<'_> {
     /// This member's proposed entry. It can vote if it may found a cluster.
     fn member(&self) -> Member {
-        Member { id: self.id, info: self.new_member.info.clone(), votes: self.new_member.joins_only.is_none() }
+        Member {
+            id: self.id,
+            info: self.new_member.info.clone(),
+            votes: self.new_member.joins_only.is_none(),
+        }
     }
 
     fn waiting(&self) -> Arc<dyn Peer> {
-        Arc::new(Waiting { member: self.member(), token: self.new_member.token.clone(), calls: self.calls.clone() })
+        Arc::new(Waiting {
+            member: self.member(),
+            token: self.new_member.token.clone(),
+            calls: self.calls.clone(),
+        })
     }
 
     fn initial_cluster(&self, members: BTreeMap<MemberId, MemberInfo>) -> Bootstrap {
         let ids: Vec<_> = members.keys().copied().collect();
-        Bootstrap { identity: Owner { cluster: (self.new_member.cluster_id)(&ids), member: self.id }, members }
+        Bootstrap {
+            identity: Owner {
+                cluster: (self.new_member.cluster_id)(&ids),
+                member: self.id,
+            },
+            members,
+        }
     }
 
     /// Asks all members once.
     async fn round(&self) -> Result<Found, Error> {
         let answers = probe_all(&self.peers, PROBE_TIMEOUT).await;
-        // Prefers a cluster with a leader. If there is none, prefers one that lists this member, then the successor of
-        // another cluster, then the member with the newest membership.
+        // Prefers a cluster with a leader. If there is none, prefers one that lists this member,
+        // then the successor of another cluster, then the member with the newest membership.
         let rank = |answer: &&ProbeResponse| {
-            let has_place = answer.members.iter().any(|member| member.id == self.id.get());
+            let has_place = answer
+                .members
+                .iter()
+                .any(|member| member.id == self.id.get());
             let newest = answer.membership_log_id.map(|id| (id.term, id.index));
-            (answer.leader_id != 0, has_place, answer.succeeded.len(), newest)
+            (
+                answer.leader_id != 0,
+                has_place,
+                answer.succeeded.len(),
+                newest,
+            )
         };
-        match answers.iter().flatten().filter(|answer| !is_waiting(answer)).max_by_key(rank) {
+        match answers
+            .iter()
+            .flatten()
+            .filter(|answer| !is_waiting(answer))
+            .max_by_key(rank)
+        {
             Some(cluster) => {
                 Level::new(cluster.version).check_cluster()?;
                 Ok(self.join(cluster).await)
@@ -261,11 +336,22 @@ impl Search<'_> {
             ));
         }
         let own = self.member();
-        let mut founders: BTreeMap<_, _> = own.votes.then_some((own.id, own.info)).into_iter().collect();
-        let (mut met, mut missing) = (vec![own.id], Vec::new());
+        let mut founders: BTreeMap<_, _> = own
+            .votes
+            .then_some((own.id, own.info))
+            .into_iter()
+            .collect();
+        let mut met = vec![own.id];
+        let mut missing = Vec::new();
         for ((name, urls), answer) in self.new_member.others.iter().zip(answers) {
-            let member = answer.as_ref().and_then(|answer| answer.members.first()).cloned().map(frames::read_member);
-            let has_other_token = answer.as_ref().is_some_and(|answer| answer.token != self.new_member.token);
+            let member = answer
+                .as_ref()
+                .and_then(|answer| answer.members.first())
+                .cloned()
+                .map(frames::read_member);
+            let has_other_token = answer
+                .as_ref()
+                .is_some_and(|answer| answer.token != self.new_member.token);
             let reason = match member {
                 Some(_) if has_other_token => ", whose --initial-cluster-token is another one",
                 Some(Member { id, info, votes }) if !met.contains(&id) => {
@@ -300,46 +386,86 @@ impl Search<'_> {
 
     /// Takes this member's place in a cluster, or asks the leader for one.
     async fn join(&self, cluster: &ProbeResponse) -> Found {
-        let identity = Owner { cluster: ClusterId::new(cluster.cluster_id), member: self.id };
-        let members: BTreeMap<_, _> =
-            cluster.members.iter().cloned().map(frames::read_member).map(|member| (member.id, member.info)).collect();
+        let identity = Owner {
+            cluster: ClusterId::new(cluster.cluster_id),
+            member: self.id,
+        };
+        let members: BTreeMap<_, _> = cluster
+            .members
+            .iter()
+            .cloned()
+            .map(frames::read_member)
+            .map(|member| (member.id, member.info))
+            .collect();
         // A member that an operator has added has no name until the leader has seen it.
-        if members.get(&self.id).is_some_and(|info| !info.name.is_empty()) {
+        if members
+            .get(&self.id)
+            .is_some_and(|info| !info.name.is_empty())
+        {
             let is_founding = cluster.membership_log_id.is_some_and(|id| id.index == 0);
-            return Found::Place(Bootstrap { identity, members: if is_founding { members } else { BTreeMap::new() } });
+            return Found::Place(Bootstrap {
+                identity,
+                members: if is_founding {
+                    members
+                } else {
+                    BTreeMap::new()
+                },
+            });
         }
         let name = format!("cluster {:x}", cluster.cluster_id);
         let Some(leader) = leader_of(cluster) else {
-            return Found::Nothing(format!("waiting for {name} to elect a leader, which can admit this member"));
+            return Found::Nothing(format!(
+                "waiting for {name} to elect a leader, which can admit this member"
+            ));
         };
         match self.ask(cluster, leader).await {
             Some(Outcome::Members(_)) => {
                 match self.former(&members) {
-                    Some(id) => tracing::info!("joined {name}, where member {:x} had this name or address", id.get()),
+                    Some(id) => tracing::info!(
+                        "joined {name}, where member {:x} had this name or address",
+                        id.get()
+                    ),
                     None => tracing::info!("joined {name}"),
                 }
-                Found::Place(Bootstrap { identity, members: BTreeMap::new() })
+                Found::Place(Bootstrap {
+                    identity,
+                    members: BTreeMap::new(),
+                })
             }
             Some(Outcome::Place(id)) => Found::Id(MemberId::new(id)),
             Some(Outcome::NotAdmitted(reason)) => Found::Nothing(format!("not admitted: {reason}")),
-            Some(_) | None => Found::Nothing(format!("waiting for the leader of {name}, which does not answer")),
+            Some(_) | None => Found::Nothing(format!(
+                "waiting for the leader of {name}, which does not answer"
+            )),
         }
     }
 
     /// The former member that this one replaces.
     fn former(&self, members: &BTreeMap<MemberId, MemberInfo>) -> Option<MemberId> {
         let own = &self.new_member.info;
-        let is_here = |info: &MemberInfo| info.peer_urls.iter().any(|url| own.peer_urls.contains(url));
-        let former = members.iter().find(|(id, info)| **id != self.id && (is_here(info) || info.name == own.name));
+        let is_here =
+            |info: &MemberInfo| info.peer_urls.iter().any(|url| own.peer_urls.contains(url));
+        let former = members
+            .iter()
+            .find(|(id, info)| **id != self.id && (is_here(info) || info.name == own.name));
         former.map(|(id, _)| *id)
     }
 
     async fn ask(&self, cluster: &ProbeResponse, leader: &pb::Member) -> Option<Outcome> {
-        let join =
-            pb::JoinRequest { member: Some(frames::member(&self.member())), token: self.new_member.token.clone() };
+        let join = pb::JoinRequest {
+            member: Some(frames::member(&self.member())),
+            token: self.new_member.token.clone(),
+        };
         let change = Some(pb::change_members_request::Change::Join(join));
-        let request = pb::ChangeMembersRequest { header: Some(header_of_stranger(cluster, self.id)), change };
+        let request = pb::ChangeMembersRequest {
+            header: Some(header_of_stranger(cluster, self.id)),
+            change,
+        };
         let leader = self.dialer.dial(&leader.peer_urls);
-        leader.change_members(request, ADMISSION_TIMEOUT).await.ok()?.outcome
+        leader
+            .change_members(request, ADMISSION_TIMEOUT)
+            .await
+            .ok()?
+            .outcome
     }
 }

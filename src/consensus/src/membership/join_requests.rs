@@ -1,9 +1,9 @@
-//! Admission of members without data: the leader calls the applicant back at its URLs, and admits it with one log
-//! entry.
+//! Admission of members without data: the leader calls the applicant back at its URLs, and admits
+//! it with one log entry.
 //!
-//! The entry also removes the former member that it replaces. A majority of the remaining voters commits it, and these
-//! have all earlier entries, so no acknowledged write depends on the lost disk. The new member gets no vote before it
-//! has the log (`voter_selection`).
+//! The entry also removes the former member that it replaces. A majority of the remaining voters
+//! commits it, and these have all earlier entries, so no acknowledged write depends on the lost
+//! disk. The new member gets no vote before it has the log (`voter_selection`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,7 +22,8 @@ use crate::{JoinPolicy, WaitingMember};
 /// Timeout of the call back.
 const CALL_BACK: Duration = Duration::from_secs(2);
 
-/// Number of consecutive checks (`voter_selection`) without an answer after which a member does not count as running.
+/// Number of consecutive checks (`voter_selection`) without an answer after which a member does not
+/// count as running.
 const SILENT_LOOKS: u32 = 5;
 
 /// A member that asks for admission.
@@ -35,8 +36,8 @@ pub(crate) struct Applicant {
 /// Reason why a member is not admitted.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum NotAdmitted {
-    /// An operator has added a member with its URLs, which has never started: the applicant has to use that member's
-    /// id.
+    /// An operator has added a member with its URLs, which has never started: the applicant has to
+    /// use that member's id.
     #[error("a member was added for it")]
     Place(MemberId),
     /// Instructions for the operator.
@@ -57,8 +58,8 @@ struct Facts<'a> {
 }
 
 impl Handle {
-    /// Members whose admission this member has refused. Only the leader handles their requests, so other members have
-    /// none.
+    /// Members whose admission this member has refused. Only the leader handles their requests, so
+    /// other members have none.
     #[must_use]
     pub fn waiting_members(&self) -> Vec<WaitingMember> {
         self.refused_joins.recent()
@@ -74,15 +75,24 @@ impl Handle {
             return Err(MembersError::NoLeader.into());
         }
         let known = self.effective_membership();
-        let Applicant { member: Member { id, info, .. }, .. } = &applicant;
-        let is_in = |members: &StoredMembership| members.get_node(&id.get()).is_some_and(|info| !info.name.is_empty());
+        let Applicant {
+            member: Member { id, info, .. },
+            ..
+        } = &applicant;
+        let is_in = |members: &StoredMembership| {
+            members
+                .get_node(&id.get())
+                .is_some_and(|info| !info.name.is_empty())
+        };
         if !is_in(&known) {
-            self.call_back(&applicant.member).await.inspect_err(|error| self.note_refusal(&applicant, error))?;
+            self.call_back(&applicant.member)
+                .await
+                .inspect_err(|error| self.note_refusal(&applicant, error))?;
         }
         let is_removed = self.applied.reader.removed_member(&info.name).is_some();
         let plan = |observed: &StoredMembership, health: &Health| {
-            // Another applicant with the same URLs may have been admitted since the call back. It must not be replaced
-            // without a new one.
+            // Another applicant with the same URLs may have been admitted since the call back. It
+            // must not be replaced without a new one.
             if !is_in(observed) && observed.log_id() != known.log_id() {
                 return Err(MembersError::NoLeader.into());
             }
@@ -91,12 +101,20 @@ impl Handle {
                 observed,
                 &applicant,
                 health,
-                &Facts { join_policy: &self.config.join_policy, is_removed, silent: &silent },
+                &Facts {
+                    join_policy: &self.config.join_policy,
+                    is_removed,
+                    silent: &silent,
+                },
             )
         };
         let admitted = self.write(plan, deadline).await;
         match &admitted {
-            Ok(_) => tracing::info!(name = info.name, urls = info.peer_urls.join(","), "admitted a member"),
+            Ok(_) => tracing::info!(
+                name = info.name,
+                urls = info.peer_urls.join(","),
+                "admitted a member"
+            ),
             Err(error) => self.note_refusal(&applicant, error),
         }
         admitted
@@ -108,18 +126,27 @@ impl Handle {
         }
     }
 
-    /// Verifies that the applicant answers at its URLs. Then the others can reach it, and a former member with these
-    /// URLs is no longer there.
+    /// Verifies that the applicant answers at its URLs. Then the others can reach it, and a former
+    /// member with these URLs is no longer there.
     async fn call_back(&self, member: &Member) -> Result<(), NotAdmitted> {
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("admission without a call back") {
             return Ok(());
         }
-        let (name, urls) = (&member.info.name, member.info.peer_urls.join(","));
-        let answer = self.peers.dialer().dial(&member.info.peer_urls).probe(CALL_BACK).await;
+        let name = &member.info.name;
+        let urls = member.info.peer_urls.join(",");
+        let answer = self
+            .peers
+            .dialer()
+            .dial(&member.info.peer_urls)
+            .probe(CALL_BACK)
+            .await;
         let found = match answer {
             Ok(answer) if answer.member_id == member.id.get() => return Ok(()),
-            Ok(answer) => format!("finds member {:x} instead of {name} at {urls}", answer.member_id),
+            Ok(answer) => format!(
+                "finds member {:x} instead of {name} at {urls}",
+                answer.member_id
+            ),
             Err(_) => format!("cannot reach {name} at {urls}"),
         };
         Err(NotAdmitted::Refused(format!(
@@ -128,7 +155,8 @@ impl Handle {
     }
 }
 
-/// The step that admits the applicant. The call back has succeeded, unless the applicant is a member already.
+/// The step that admits the applicant. The call back has succeeded, unless the applicant is a
+/// member already.
 fn judge(
     observed: &StoredMembership,
     applicant: &Applicant,
@@ -137,15 +165,24 @@ fn judge(
 ) -> Result<Step, NotAdmitted> {
     let mut members = Draft::of(observed);
     let Member { id, info, .. } = &applicant.member;
-    let (name, urls) = (&info.name, info.peer_urls.join(","));
+    let name = &info.name;
+    let urls = info.peer_urls.join(",");
     if let Some(known) = members.infos.get(&id.get()) {
         if !known.name.is_empty() {
             return Ok(Step::Nothing);
         }
-        let started = MemberInfo { voting_role: known.voting_role, ..info.clone() };
+        let started = MemberInfo {
+            voting_role: known.voting_role,
+            ..info.clone()
+        };
         return Ok(Step::Infos([(id.get(), started)].into()));
     }
-    let is_here = |known: &MemberInfo| known.peer_urls.iter().any(|url| info.peer_urls.contains(url));
+    let is_here = |known: &MemberInfo| {
+        known
+            .peer_urls
+            .iter()
+            .any(|url| info.peer_urls.contains(url))
+    };
     let here = members.infos.iter().find(|(_, known)| is_here(known));
     if let Some((place, _)) = here.filter(|(_, known)| known.name.is_empty()) {
         return Err(NotAdmitted::Place(MemberId::new(*place)));
@@ -153,30 +190,48 @@ fn judge(
     let add_it = format!("etcdctl member add {name} --peer-urls={urls}");
     let refused = |reason: String| Err(NotAdmitted::Refused(reason));
     if !health.rules.is_automatic {
-        return refused(format!("the cluster runs with --auto-membership=false. To let {name} in: {add_it}"));
+        return refused(format!(
+            "the cluster runs with --auto-membership=false. To let {name} in: {add_it}"
+        ));
     }
     if applicant.token != facts.join_policy.token {
-        return refused(format!("{name} has another --initial-cluster-token than the cluster"));
+        return refused(format!(
+            "{name} has another --initial-cluster-token than the cluster"
+        ));
     }
     let namesake = members.infos.iter().find(|(_, known)| known.name == *name);
     if let (None, Some((running, known))) = (here, namesake)
         && !facts.silent.contains(running)
     {
         let known = known.peer_urls.join(",");
-        return refused(format!("{name} is already running at {known}. Stop it, or choose another --name"));
+        return refused(format!(
+            "{name} is already running at {known}. Stop it, or choose another --name"
+        ));
     }
     let former = here.or(namesake).map(|(former, _)| *former);
-    let voting_role = former.and_then(|former| members.infos.remove(&former)).map(|former| former.voting_role);
+    let voting_role = former
+        .and_then(|former| members.infos.remove(&former))
+        .map(|former| former.voting_role);
     if former.is_none() && facts.is_removed {
-        return refused(format!("{name} was removed by an operator. To let it in again: {add_it}"));
+        return refused(format!(
+            "{name} was removed by an operator. To let it in again: {add_it}"
+        ));
     }
     if former.is_none() && !facts.join_policy.is_authenticated {
         return refused(format!(
             "the cluster has no member {name}, and cannot authenticate callers (set --cluster-secret-file). To add it: {add_it}"
         ));
     }
-    let voting_role = voting_role.filter(|_| info.voting_role != VotingRole::Learner).unwrap_or(info.voting_role);
-    members.infos.insert(id.get(), MemberInfo { voting_role, ..info.clone() });
+    let voting_role = voting_role
+        .filter(|_| info.voting_role != VotingRole::Learner)
+        .unwrap_or(info.voting_role);
+    members.infos.insert(
+        id.get(),
+        MemberInfo {
+            voting_role,
+            ..info.clone()
+        },
+    );
     if let Some(former) = former {
         members.voters.remove(&former);
     }
@@ -195,13 +250,25 @@ mod tests {
     use crate::types::{Membership, log_id};
 
     fn info(name: &str, url: &str) -> MemberInfo {
-        MemberInfo { name: name.to_owned(), peer_urls: vec![url.to_owned()], ..MemberInfo::default() }
+        MemberInfo {
+            name: name.to_owned(),
+            peer_urls: vec![url.to_owned()],
+            ..MemberInfo::default()
+        }
     }
 
     /// Three voters, and a member that an operator has added.
     fn observed() -> StoredMembership {
-        let place = MemberInfo { voting_role: VotingRole::Learner, ..info("", "u4") };
-        let members = [(1, info("n1", "u1")), (2, info("n2", "u2")), (3, info("n3", "u3")), (4, place)];
+        let place = MemberInfo {
+            voting_role: VotingRole::Learner,
+            ..info("", "u4")
+        };
+        let members = [
+            (1, info("n1", "u1")),
+            (2, info("n2", "u2")),
+            (3, info("n3", "u3")),
+            (4, place),
+        ];
         let membership = Membership::new(vec![BTreeSet::from([1, 2, 3])], BTreeMap::from(members));
         StoredMembership::new(Some(log_id(1, 1)), membership.unwrap())
     }
@@ -216,7 +283,10 @@ mod tests {
 
     fn case() -> Case {
         Case {
-            join_policy: JoinPolicy { token: "t".to_owned(), is_authenticated: true },
+            join_policy: JoinPolicy {
+                token: "t".to_owned(),
+                is_authenticated: true,
+            },
             is_removed: false,
             silent: BTreeSet::new(),
             active: BTreeSet::from([1, 2, 3]),
@@ -226,19 +296,52 @@ mod tests {
 
     impl Case {
         fn judge(&self, id: u64, info: MemberInfo, token: &str) -> Result<Step, NotAdmitted> {
-            let member = Member { id: MemberId::new(id), info, votes: true };
-            let rules = Reconfiguration { strict: true, learners_max: 1, is_automatic: self.is_automatic };
-            let health = Health { leader: 1, active: self.active.clone(), ready: BTreeSet::new(), rules };
-            let facts = Facts { join_policy: &self.join_policy, is_removed: self.is_removed, silent: &self.silent };
-            judge(&observed(), &Applicant { member, token: token.to_owned() }, &health, &facts)
+            let member = Member {
+                id: MemberId::new(id),
+                info,
+                votes: true,
+            };
+            let rules = Reconfiguration {
+                strict: true,
+                learners_max: 1,
+                is_automatic: self.is_automatic,
+            };
+            let health = Health {
+                leader: 1,
+                active: self.active.clone(),
+                ready: BTreeSet::new(),
+                rules,
+            };
+            let facts = Facts {
+                join_policy: &self.join_policy,
+                is_removed: self.is_removed,
+                silent: &self.silent,
+            };
+            judge(
+                &observed(),
+                &Applicant {
+                    member,
+                    token: token.to_owned(),
+                },
+                &health,
+                &facts,
+            )
         }
 
         /// Voters and all members after the admission of member 9.
         fn admits(&self, info: MemberInfo) -> (Vec<u64>, Vec<u64>) {
-            let Ok(Step::Members(after)) = self.judge(9, info, "t") else { panic!("not admitted") };
+            let Ok(Step::Members(after)) = self.judge(9, info, "t") else {
+                panic!("not admitted")
+            };
             assert!(after.get_node(&9).is_some());
-            assert!(!after.voter_ids().any(|voter| voter == 9), "a member gets its vote only after the log");
-            (after.voter_ids().collect(), after.nodes().map(|(id, _)| *id).collect())
+            assert!(
+                !after.voter_ids().any(|voter| voter == 9),
+                "a member gets its vote only after the log"
+            );
+            (
+                after.voter_ids().collect(),
+                after.nodes().map(|(id, _)| *id).collect(),
+            )
         }
 
         fn refuses(&self, info: MemberInfo, token: &str) -> String {
@@ -251,26 +354,79 @@ mod tests {
 
     #[test]
     fn a_member_takes_the_place_of_its_former_self() {
-        assert_eq!(case().admits(info("n3", "u3")), (vec![1, 2], vec![1, 2, 4, 9]));
-        assert_eq!(case().admits(info("renamed", "u3")), (vec![1, 2], vec![1, 2, 4, 9]));
+        assert_eq!(
+            case().admits(info("n3", "u3")),
+            (vec![1, 2], vec![1, 2, 4, 9])
+        );
+        assert_eq!(
+            case().admits(info("renamed", "u3")),
+            (vec![1, 2], vec![1, 2, 4, 9])
+        );
         let moved = info("n3", "elsewhere");
-        assert!(case().refuses(moved.clone(), "t").contains("n3 is already running at u3"));
-        let silent = Case { silent: BTreeSet::from([3]), ..case() };
+        assert!(
+            case()
+                .refuses(moved.clone(), "t")
+                .contains("n3 is already running at u3")
+        );
+        let silent = Case {
+            silent: BTreeSet::from([3]),
+            ..case()
+        };
         assert_eq!(silent.admits(moved), (vec![1, 2], vec![1, 2, 4, 9]));
-        let open = Case { join_policy: JoinPolicy { is_authenticated: false, ..case().join_policy }, ..case() };
-        assert_eq!(open.admits(info("n3", "u3")).0, [1, 2], "also without authentication of callers");
+        let open = Case {
+            join_policy: JoinPolicy {
+                is_authenticated: false,
+                ..case().join_policy
+            },
+            ..case()
+        };
+        assert_eq!(
+            open.admits(info("n3", "u3")).0,
+            [1, 2],
+            "also without authentication of callers"
+        );
     }
 
     #[test]
     fn an_unknown_member_joins_where_callers_are_known() {
-        assert_eq!(case().admits(info("n5", "u5")), (vec![1, 2, 3], vec![1, 2, 3, 4, 9]));
-        let open = Case { join_policy: JoinPolicy { is_authenticated: false, ..case().join_policy }, ..case() };
+        assert_eq!(
+            case().admits(info("n5", "u5")),
+            (vec![1, 2, 3], vec![1, 2, 3, 4, 9])
+        );
+        let open = Case {
+            join_policy: JoinPolicy {
+                is_authenticated: false,
+                ..case().join_policy
+            },
+            ..case()
+        };
         for (refusing, token, reason) in [
             (open, "t", "etcdctl member add n5 --peer-urls=u5"),
-            (Case { is_removed: true, ..case() }, "t", "n5 was removed by an operator"),
-            (Case { is_automatic: false, ..case() }, "t", "--auto-membership=false"),
+            (
+                Case {
+                    is_removed: true,
+                    ..case()
+                },
+                "t",
+                "n5 was removed by an operator",
+            ),
+            (
+                Case {
+                    is_automatic: false,
+                    ..case()
+                },
+                "t",
+                "--auto-membership=false",
+            ),
             (case(), "other", "another --initial-cluster-token"),
-            (Case { active: BTreeSet::from([1]), ..case() }, "t", "too few other members"),
+            (
+                Case {
+                    active: BTreeSet::from([1]),
+                    ..case()
+                },
+                "t",
+                "too few other members",
+            ),
         ] {
             let refused = refusing.refuses(info("n5", "u5"), token);
             assert!(refused.contains(reason), "{refused}");
@@ -279,10 +435,25 @@ mod tests {
 
     #[test]
     fn a_place_that_was_added_by_hand_is_taken_under_its_own_id() {
-        let by_hand = Case { is_automatic: false, ..case() };
-        assert_eq!(by_hand.judge(9, info("n4", "u4"), "other"), Err(NotAdmitted::Place(MemberId::new(4))));
-        let Ok(Step::Infos(infos)) = by_hand.judge(4, info("n4", "u4"), "other") else { panic!("no step") };
-        assert_eq!((infos[&4].name.as_str(), infos[&4].voting_role), ("n4", VotingRole::Learner));
-        assert_eq!(by_hand.judge(3, info("n3", "u3"), "other"), Ok(Step::Nothing), "it asks again");
+        let by_hand = Case {
+            is_automatic: false,
+            ..case()
+        };
+        assert_eq!(
+            by_hand.judge(9, info("n4", "u4"), "other"),
+            Err(NotAdmitted::Place(MemberId::new(4)))
+        );
+        let Ok(Step::Infos(infos)) = by_hand.judge(4, info("n4", "u4"), "other") else {
+            panic!("no step")
+        };
+        assert_eq!(
+            (infos[&4].name.as_str(), infos[&4].voting_role),
+            ("n4", VotingRole::Learner)
+        );
+        assert_eq!(
+            by_hand.judge(3, info("n3", "u3"), "other"),
+            Ok(Step::Nothing),
+            "it asks again"
+        );
     }
 }

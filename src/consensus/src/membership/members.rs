@@ -1,8 +1,9 @@
 //! Changes of the membership: requests, refusals, and the log entry of each step.
 //!
-//! A change starts from the newest membership and includes its log id, so that a concurrent change makes it start
-//! again. Voters change one at a time. This needs no joint phase, which a crash could leave behind (Raft thesis 4.1).
-//! Names and addresses are part of the membership, so they also change through the log.
+//! A change starts from the newest membership and includes its log id, so that a concurrent change
+//! makes it start again. Voters change one at a time. This needs no joint phase, which a crash
+//! could leave behind (Raft thesis 4.1). Names and addresses are part of the membership, so they
+//! also change through the log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,7 +45,8 @@ impl Handle {
         self.applied.roster.has_vote(self.config.member.get())
     }
 
-    /// Whether this member is a learner in etcd's sense: it has no vote, and gets none unless an operator promotes it.
+    /// Whether this member is a learner in etcd's sense: it has no vote, and gets none unless an
+    /// operator promotes it.
     #[must_use]
     pub fn is_learner(&self) -> bool {
         self.applied.roster.is_learner(self.config.member.get())
@@ -52,7 +54,13 @@ impl Handle {
 
     /// The newest membership in this member's log, committed or not.
     pub(crate) fn effective_membership(&self) -> Arc<StoredMembership> {
-        Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config)
+        Arc::clone(
+            &self
+                .raft
+                .server_metrics()
+                .borrow_watched()
+                .membership_config,
+        )
     }
 
     /// Changes the membership through the leader, and returns the members afterwards.
@@ -70,15 +78,20 @@ impl Handle {
             loop {
                 let known = *leadership.borrow_and_update();
                 let changed = match known {
-                    Leadership::Follower { leader } => self.change_members_there(leader, &change, deadline).await,
+                    Leadership::Follower { leader } => {
+                        self.change_members_there(leader, &change, deadline).await
+                    }
                     Leadership::Leader { .. } => self.change_members_here(&change, deadline).await,
                     Leadership::None => Err(MembersError::NoLeader),
                 };
                 if changed != Err(MembersError::NoLeader) || Instant::now() >= deadline {
                     return changed;
                 }
-                if let Ok(Err(_stopped)) =
-                    timeout_at(deadline.min(Instant::now() + RETRY_INTERVAL), leadership.changed()).await
+                if let Ok(Err(_stopped)) = timeout_at(
+                    deadline.min(Instant::now() + RETRY_INTERVAL),
+                    leadership.changed(),
+                )
+                .await
                 {
                     return changed;
                 }
@@ -94,18 +107,28 @@ impl Handle {
     ) -> Result<Vec<Member>, MembersError> {
         let term = self.term();
         if let MemberChange::Promote(id) = change {
-            self.write(|observed, health| plan_promotion(observed, *id, health), deadline).await?;
+            self.write(
+                |observed, health| plan_promotion(observed, *id, health),
+                deadline,
+            )
+            .await?;
         }
-        let mut changed = self.write(|observed, health| plan(observed, change, health), deadline).await;
-        // After the first step of a promotion, the member gets its vote in any case. It was ready a moment ago.
+        let mut changed = self
+            .write(|observed, health| plan(observed, change, health), deadline)
+            .await;
+        // After the first step of a promotion, the member gets its vote in any case. It was ready a
+        // moment ago.
         while matches!(change, MemberChange::Promote(_))
             && changed == Err(MembersError::LearnerNotReady)
             && Instant::now() < deadline
         {
             sleep(RETRY_INTERVAL).await;
-            changed = self.write(|observed, health| plan(observed, change, health), deadline).await;
+            changed = self
+                .write(|observed, health| plan(observed, change, health), deadline)
+                .await;
         }
-        // Between the two steps of a promotion, the automatic choice of voters may have given the vote.
+        // Between the two steps of a promotion, the automatic choice of voters may have given the
+        // vote.
         if matches!(change, MemberChange::Promote(_)) && changed == Err(MembersError::NotLearner) {
             changed = Ok(members_of(&self.effective_membership()));
         }
@@ -115,8 +138,8 @@ impl Handle {
                 self.applied.metrics.promoted();
             }
         }
-        // The membership of a leader that was replaced without knowing it is old, so it must not refuse anything. A
-        // member discards its data after `NotFound`.
+        // The membership of a leader that was replaced without knowing it is old, so it must not
+        // refuse anything. A member discards its data after `NotFound`.
         let is_refused_by_membership = matches!(
             changed,
             Err(MembersError::NotFound
@@ -138,8 +161,8 @@ impl Handle {
         is_confirmed && status.is_leader && status.term == term
     }
 
-    /// Writes the step that `plan` derives from the newest membership, if this member leads, and returns the members
-    /// afterwards.
+    /// Writes the step that `plan` derives from the newest membership, if this member leads, and
+    /// returns the members afterwards.
     pub(crate) async fn write<E: From<MembersError>>(
         &self,
         plan: impl Fn(&StoredMembership, &Health) -> Result<Step, E>,
@@ -159,30 +182,46 @@ impl Handle {
                 Err(_) | Ok(Step::Nothing) if !is_agreed && !is_late => Err(Overtaken::Retry),
                 Err(_) | Ok(Step::Nothing) if !is_agreed => Err(Overtaken::Unknown),
                 // An abandoned step may still be committed later.
-                step => {
-                    timeout_at(deadline, self.append_step(&observed, step?)).await.unwrap_or(Err(Overtaken::Unknown))
-                }
+                step => timeout_at(deadline, self.append_step(&observed, step?))
+                    .await
+                    .unwrap_or(Err(Overtaken::Unknown)),
             };
             match appended {
                 Ok(()) => return Ok(members_of(&self.effective_membership())),
                 Err(Overtaken::Retry) if !is_late => {}
-                Err(Overtaken::Retry | Overtaken::NotLeader) => return Err(MembersError::NoLeader.into()),
+                Err(Overtaken::Retry | Overtaken::NotLeader) => {
+                    return Err(MembersError::NoLeader.into());
+                }
                 Err(Overtaken::Unknown) => return Err(MembersError::Unknown.into()),
             }
-            if let Ok(Err(_stopped)) = timeout_at(Instant::now() + RETRY_INTERVAL, metrics.changed()).await {
+            if let Ok(Err(_stopped)) =
+                timeout_at(Instant::now() + RETRY_INTERVAL, metrics.changed()).await
+            {
                 return Err(MembersError::NoLeader.into());
             }
         }
     }
 
     /// Appends a step that starts from the membership `observed`, and returns when it is committed.
-    pub(crate) async fn append_step(&self, observed: &StoredMembership, step: Step) -> Result<(), Overtaken> {
-        let precondition = [Precondition::LastMembershipLogId { last_membership_log_id: *observed.log_id() }];
+    pub(crate) async fn append_step(
+        &self,
+        observed: &StoredMembership,
+        step: Step,
+    ) -> Result<(), Overtaken> {
+        let precondition = [Precondition::LastMembershipLogId {
+            last_membership_log_id: *observed.log_id(),
+        }];
         let written = match step {
             Step::Nothing => return Ok(()),
-            Step::Members(membership) => self.raft.append_membership(membership, Payload::blank(), precondition).await,
+            Step::Members(membership) => {
+                self.raft
+                    .append_membership(membership, Payload::blank(), precondition)
+                    .await
+            }
             Step::Infos(infos) => {
-                self.raft.change_membership_if(ChangeMembers::SetNodes(infos), true, precondition).await
+                self.raft
+                    .change_membership_if(ChangeMembers::SetNodes(infos), true, precondition)
+                    .await
             }
         };
         match written {
@@ -200,32 +239,51 @@ impl Handle {
     ) -> Result<Vec<Member>, MembersError> {
         use pb::change_members_response::Outcome;
         let peer = self.peers.to(leader.get()).ok_or(MembersError::NoLeader)?;
-        let request =
-            pb::ChangeMembersRequest { header: Some(self.peers.header(leader.get())), change: Some(encode(change)) };
+        let request = pb::ChangeMembersRequest {
+            header: Some(self.peers.header(leader.get())),
+            change: Some(encode(change)),
+        };
         match peer.change_members(request, time_left(deadline)).await {
             Ok(response) => match response.outcome {
-                Some(Outcome::Members(members)) => Ok(members.members.into_iter().map(frames::read_member).collect()),
+                Some(Outcome::Members(members)) => Ok(members
+                    .members
+                    .into_iter()
+                    .map(frames::read_member)
+                    .collect()),
                 Some(Outcome::Refused(refusal)) => Err(read_refusal(refusal.reason())),
                 Some(Outcome::NotLeader(_)) => Err(MembersError::NoLeader),
-                Some(Outcome::NotAdmitted(_) | Outcome::Place(_)) | None => Err(MembersError::Unknown),
+                Some(Outcome::NotAdmitted(_) | Outcome::Place(_)) | None => {
+                    Err(MembersError::Unknown)
+                }
             },
             Err(error) if error.may_have_happened() => Err(MembersError::Unknown),
             Err(_) => Err(MembersError::NoLeader),
         }
     }
 
-    /// The members that have answered this one recently, itself included; none unless it leads, because only a leader
-    /// gets answers from all.
+    /// The members that have answered this one recently, itself included; none unless it leads,
+    /// because only a leader gets answers from all.
     #[must_use]
     pub fn answering(&self) -> Option<BTreeSet<MemberId>> {
         let leads = self.status().leader == Some(self.config.member);
-        leads.then(|| self.health().active.into_iter().map(MemberId::new).collect())
+        leads.then(|| {
+            self.health()
+                .active
+                .into_iter()
+                .map(MemberId::new)
+                .collect()
+        })
     }
 
     pub(crate) fn health(&self) -> Health {
         let data = self.raft.data_metrics();
         let data = data.borrow_watched();
-        Health::now(self.config.member.get(), &data, self.config.heartbeat, self.config.reconfiguration)
+        Health::now(
+            self.config.member.get(),
+            &data,
+            self.config.heartbeat,
+            self.config.reconfiguration,
+        )
     }
 }
 
@@ -235,7 +293,9 @@ fn log(change: &MemberChange) {
         MemberChange::Add(member) => (member.id, "added a member"),
         MemberChange::Remove(id) => (*id, "removed a member"),
         MemberChange::Promote(id) => (*id, "promoted a member"),
-        MemberChange::Update { .. } | MemberChange::Confirm(_) | MemberChange::Describe { .. } => return,
+        MemberChange::Update { .. } | MemberChange::Confirm(_) | MemberChange::Describe { .. } => {
+            return;
+        }
     };
     tracing::info!(member = format_args!("{:x}", member.get()), "{done}");
 }
@@ -253,7 +313,8 @@ fn overtaken(error: &ClientWriteError<TypeConfig>) -> Overtaken {
         ClientWriteError::LogEntryDiscarded(_) => Overtaken::Unknown,
         ClientWriteError::PreconditionFailed(_) => Overtaken::Retry,
         ClientWriteError::ChangeMembershipError(error) => match error {
-            ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_) => Overtaken::Retry,
+            ChangeMembershipError::InProgress(_)
+            | ChangeMembershipError::UncommittedLeaderLog(_) => Overtaken::Retry,
             ChangeMembershipError::EmptyMembership(_)
             | ChangeMembershipError::LearnerNotFound(_)
             | ChangeMembershipError::UnsupportedMembershipTransition(_)
@@ -267,16 +328,31 @@ fn overtaken(error: &ClientWriteError<TypeConfig>) -> Overtaken {
 
 fn encode(change: &MemberChange) -> pb::change_members_request::Change {
     use pb::change_members_request::Change;
-    let with = |id: &MemberId, info| frames::member(&Member { id: *id, info, votes: false });
+    let with = |id: &MemberId, info| {
+        frames::member(&Member {
+            id: *id,
+            info,
+            votes: false,
+        })
+    };
     match change {
         MemberChange::Add(member) => Change::Add(frames::member(member)),
         MemberChange::Remove(id) => Change::Remove(id.get()),
         MemberChange::Promote(id) => Change::Promote(id.get()),
         MemberChange::Confirm(id) => Change::Confirm(id.get()),
-        MemberChange::Update { id, peer_urls } => {
-            Change::Update(with(id, MemberInfo { peer_urls: peer_urls.clone(), ..MemberInfo::default() }))
-        }
-        MemberChange::Describe { id, name, client_urls, newest_level } => Change::Describe(with(
+        MemberChange::Update { id, peer_urls } => Change::Update(with(
+            id,
+            MemberInfo {
+                peer_urls: peer_urls.clone(),
+                ..MemberInfo::default()
+            },
+        )),
+        MemberChange::Describe {
+            id,
+            name,
+            client_urls,
+            newest_level,
+        } => Change::Describe(with(
             id,
             MemberInfo {
                 name: name.clone(),
@@ -297,14 +373,19 @@ pub(crate) enum MemberRequest {
 }
 
 /// The request of another member.
-pub(crate) fn decode(change: pb::change_members_request::Change) -> Result<MemberRequest, Malformed> {
+pub(crate) fn decode(
+    change: pb::change_members_request::Change,
+) -> Result<MemberRequest, Malformed> {
     use pb::change_members_request::Change;
     Ok(MemberRequest::Change(match change {
         Change::Add(member) => MemberChange::Add(frames::read_member(member)),
         Change::Remove(id) => MemberChange::Remove(MemberId::new(id)),
         Change::Promote(id) => MemberChange::Promote(MemberId::new(id)),
         Change::Confirm(id) => MemberChange::Confirm(MemberId::new(id)),
-        Change::Update(member) => MemberChange::Update { id: MemberId::new(member.id), peer_urls: member.peer_urls },
+        Change::Update(member) => MemberChange::Update {
+            id: MemberId::new(member.id),
+            peer_urls: member.peer_urls,
+        },
         Change::Describe(member) => MemberChange::Describe {
             id: MemberId::new(member.id),
             name: member.name,
@@ -334,9 +415,14 @@ const REFUSALS: [(MembersError, Reason); 9] = [
 /// The answer to another member; none when this one does not lead.
 pub(crate) fn refusal(error: MembersError) -> Option<pb::MembersRefusal> {
     let (_, reason) = REFUSALS.iter().find(|(known, _)| *known == error)?;
-    Some(pb::MembersRefusal { reason: (*reason).into() })
+    Some(pb::MembersRefusal {
+        reason: (*reason).into(),
+    })
 }
 
 fn read_refusal(reason: Reason) -> MembersError {
-    REFUSALS.iter().find(|(_, known)| *known == reason).map_or(MembersError::Unknown, |(error, _)| *error)
+    REFUSALS
+        .iter()
+        .find(|(_, known)| *known == reason)
+        .map_or(MembersError::Unknown, |(error, _)| *error)
 }

@@ -1,5 +1,5 @@
-//! Probes: requests to the members at given addresses. A member sends them when it has no cluster yet, when it has no
-//! leader, or when its cluster may have continued without it.
+//! Probes: requests to the members at given addresses. A member sends them when it has no cluster
+//! yet, when it has no leader, or when its cluster may have continued without it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,8 +27,16 @@ const SUCCESSOR_PAUSE: Duration = Duration::from_secs(5);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Probes all peers at once; none for each that does not answer in time.
-pub(crate) async fn probe_all(peers: &[Arc<dyn Peer>], timeout: Duration) -> Vec<Option<ProbeResponse>> {
-    join_all(peers.iter().map(|peer| async move { peer.probe(timeout).await.ok() })).await
+pub(crate) async fn probe_all(
+    peers: &[Arc<dyn Peer>],
+    timeout: Duration,
+) -> Vec<Option<ProbeResponse>> {
+    join_all(
+        peers
+            .iter()
+            .map(|peer| async move { peer.probe(timeout).await.ok() }),
+    )
+    .await
 }
 
 /// Whether the answering member has no cluster yet.
@@ -38,18 +46,26 @@ pub(crate) const fn is_waiting(answer: &ProbeResponse) -> bool {
 
 /// The leader named in an answer.
 pub(crate) fn leader_of(answer: &ProbeResponse) -> Option<&pb::Member> {
-    answer.members.iter().find(|member| member.id == answer.leader_id)
+    answer
+        .members
+        .iter()
+        .find(|member| member.id == answer.leader_id)
 }
 
-/// The header of a call to the leader named in an answer, by a member that may not belong to its cluster. It names no
-/// level, so the leader answers a member with an old level too.
+/// The header of a call to the leader named in an answer, by a member that may not belong to its
+/// cluster. It names no level, so the leader answers a member with an old level too.
 pub(crate) fn header_of_stranger(answer: &ProbeResponse, from: MemberId) -> Header {
-    Header { cluster_id: answer.cluster_id, from: from.get(), to: answer.leader_id, version: 0 }
+    Header {
+        cluster_id: answer.cluster_id,
+        from: from.get(),
+        to: answer.leader_id,
+        version: 0,
+    }
 }
 
-/// Checks whether `cluster`, to which a log that ends with `last` belongs, has been succeeded by one with members at
-/// `others`. If the successor has all entries of the log, this member joins it without a loss. If not, it waits until
-/// its own data or the successor have been removed.
+/// Checks whether `cluster`, to which a log that ends with `last` belongs, has been succeeded by
+/// one with members at `others`. If the successor has all entries of the log, this member joins it
+/// without a loss. If not, it waits until its own data or the successor have been removed.
 ///
 /// # Errors
 ///
@@ -67,7 +83,8 @@ pub async fn give_way(
     Ok(())
 }
 
-/// Whether `cluster` has been succeeded by one that lacks entries of the log. `throttle` limits the warnings about it.
+/// Whether `cluster` has been succeeded by one that lacks entries of the log. `throttle` limits the
+/// warnings about it.
 ///
 /// # Errors
 ///
@@ -79,14 +96,23 @@ pub(crate) async fn is_succeeded(
     dialer: &dyn Dialer,
     throttle: &LogThrottle,
 ) -> Result<bool, Error> {
-    let Some(Succession { last: taken_over, name, .. }) = successor_of(cluster, others, dialer).await else {
+    let Some(Succession {
+        last: taken_over,
+        name,
+        ..
+    }) = successor_of(cluster, others, dialer).await
+    else {
         return Ok(false);
     };
     if last <= taken_over {
         return Err(Error::Succeeded(name));
     }
     if throttle.is_due() {
-        let more = last.index.get().saturating_sub(taken_over.index.get()).max(1);
+        let more = last
+            .index
+            .get()
+            .saturating_sub(taken_over.index.get())
+            .max(1);
         tracing::warn!(
             "{name} went on alone from this cluster. This member has {more} log entries that {name} lacks. To give them up, delete \
              the data directory; to keep them, stop {name}"
@@ -95,13 +121,27 @@ pub(crate) async fn is_succeeded(
     Ok(true)
 }
 
-/// The succession of a cluster; none if there was none, or if the cluster still has a leader with a majority.
-async fn successor_of(cluster: ClusterId, others: &[Vec<String>], dialer: &dyn Dialer) -> Option<Succession> {
+/// The succession of a cluster; none if there was none, or if the cluster still has a leader with a
+/// majority.
+async fn successor_of(
+    cluster: ClusterId,
+    others: &[Vec<String>],
+    dialer: &dyn Dialer,
+) -> Option<Succession> {
     let peers: Vec<_> = others.iter().map(|urls| dialer.dial(urls)).collect();
-    let answers: Vec<_> = probe_all(&peers, FIRST_PROBE_TIMEOUT).await.into_iter().flatten().collect();
+    let answers: Vec<_> = probe_all(&peers, FIRST_PROBE_TIMEOUT)
+        .await
+        .into_iter()
+        .flatten()
+        .collect();
     let successions = answers.iter().flat_map(|answer| answer.succeeded.clone());
-    let found = successions.filter_map(frames::read_succession).find(|succession| succession.cluster == cluster)?;
-    confirmed_leader(cluster, &answers, dialer).await.is_none().then_some(found)
+    let found = successions
+        .filter_map(frames::read_succession)
+        .find(|succession| succession.cluster == cluster)?;
+    confirmed_leader(cluster, &answers, dialer)
+        .await
+        .is_none()
+        .then_some(found)
 }
 
 /// The name of the leader of `cluster`, if an answer names it and a majority confirms it.
@@ -111,13 +151,31 @@ pub(crate) async fn confirmed_leader(
     dialer: &dyn Dialer,
 ) -> Option<String> {
     use pb::read_index_response::Outcome;
-    for answer in answers.iter().filter(|answer| answer.cluster_id == cluster.get()) {
-        let Some(leader) = leader_of(answer) else { continue };
+    for answer in answers
+        .iter()
+        .filter(|answer| answer.cluster_id == cluster.get())
+    {
+        let Some(leader) = leader_of(answer) else {
+            continue;
+        };
         // Older than any leader's vote, so that the sender does not count as a follower.
-        let vote = Some(pb::Vote { term: 0, node_id: 0, committed: false });
-        let request = pb::ReadIndexRequest { header: Some(header_of_stranger(answer, MemberId::new(0))), vote };
-        let asked = dialer.dial(&leader.peer_urls).read_index(request, CONFIRM_TIMEOUT).await;
-        if matches!(asked.ok().and_then(|response| response.outcome), Some(Outcome::ReadLogId(_))) {
+        let vote = Some(pb::Vote {
+            term: 0,
+            node_id: 0,
+            committed: false,
+        });
+        let request = pb::ReadIndexRequest {
+            header: Some(header_of_stranger(answer, MemberId::new(0))),
+            vote,
+        };
+        let asked = dialer
+            .dial(&leader.peer_urls)
+            .read_index(request, CONFIRM_TIMEOUT)
+            .await;
+        if matches!(
+            asked.ok().and_then(|response| response.outcome),
+            Some(Outcome::ReadLogId(_))
+        ) {
             return Some(leader.name.clone());
         }
     }

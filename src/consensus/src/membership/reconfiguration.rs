@@ -1,10 +1,12 @@
-//! The rules for changes of the membership, as a pure function from a request to the next step or a refusal.
+//! The rules for changes of the membership, as a pure function from a request to the next step or a
+//! refusal.
 //!
-//! They are etcd's (`server/etcdserver/api/membership/cluster.go`, `server.go`): a change must leave a quorum of voters
-//! that have started and answer, so that further changes remain possible.
+//! They are etcd's (`server/etcdserver/api/membership/cluster.go`, `server.go`): a change must
+//! leave a quorum of voters that have started and answer, so that further changes remain possible.
 //!
-//! An added voter is a member at once, but gets its vote only when it has started and caught up (`voter_selection`). So
-//! a cluster of one keeps working while its second member is starting, even if that never succeeds.
+//! An added voter is a member at once, but gets its vote only when it has started and caught up
+//! (`voter_selection`). So a cluster of one keeps working while its second member is starting, even
+//! if that never succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,8 +19,8 @@ use crate::error::MembersError;
 use crate::membership::roster::Member;
 use crate::types::{MemberInfo, Membership, StoredMembership, TypeConfig, VotingRole};
 
-/// Number of unanswered heartbeats after which a member counts as down. If a voter is added while another is down, and
-/// never starts, the quorum would be lost.
+/// Number of unanswered heartbeats after which a member counts as down. If a voter is added while
+/// another is down, and never starts, the quorum would be lost.
 const DOWN_AFTER_HEARTBEATS: u32 = 5;
 
 /// Percentage of the leader's log that a member must have before it may vote (etcd's figure).
@@ -34,7 +36,8 @@ pub struct Reconfiguration {
     pub strict: bool,
     /// Maximum number of learners (`--max-learners`).
     pub learners_max: usize,
-    /// Whether members join, are replaced and get votes without an operator's command (`--auto-membership`).
+    /// Whether members join, are replaced and get votes without an operator's command
+    /// (`--auto-membership`).
     pub is_automatic: bool,
 }
 
@@ -102,13 +105,23 @@ impl Health {
         let down_after = heartbeat * DOWN_AFTER_HEARTBEATS;
         let last = metrics.last_log.map_or(0, |id| id.index);
         let heartbeats = metrics.heartbeat.iter().flatten();
-        let active = heartbeats.filter(|(_, at)| at.is_some_and(|at| at.elapsed() < down_after)).map(|(id, _)| *id);
+        let active = heartbeats
+            .filter(|(_, at)| at.is_some_and(|at| at.elapsed() < down_after))
+            .map(|(id, _)| *id);
         let matched = metrics.replication.iter().flatten();
         let is_ready = |index: u64| {
-            index.saturating_mul(100) >= last.saturating_mul(READY_PERCENT) && index + READY_LACKS_MAX > last
+            index.saturating_mul(100) >= last.saturating_mul(READY_PERCENT)
+                && index + READY_LACKS_MAX > last
         };
-        let ready = matched.filter(|(_, at)| at.is_some_and(|at| is_ready(at.index))).map(|(id, _)| *id);
-        Self { leader: member, active: active.chain([member]).collect(), ready: ready.collect(), rules }
+        let ready = matched
+            .filter(|(_, at)| at.is_some_and(|at| is_ready(at.index)))
+            .map(|(id, _)| *id);
+        Self {
+            leader: member,
+            active: active.chain([member]).collect(),
+            ready: ready.collect(),
+            rules,
+        }
     }
 }
 
@@ -117,9 +130,14 @@ impl Health {
 /// # Errors
 ///
 /// [`MembersError`]: the reason for the refusal.
-pub(crate) fn plan(observed: &StoredMembership, change: &MemberChange, health: &Health) -> Result<Step, MembersError> {
+pub(crate) fn plan(
+    observed: &StoredMembership,
+    change: &MemberChange,
+    health: &Health,
+) -> Result<Step, MembersError> {
     let members = Draft::of(observed);
-    // A leader that removed itself continues until the others have the entry. The next change is made by its successor.
+    // A leader that removed itself continues until the others have the entry. The next change is
+    // made by its successor.
     if !members.infos.contains_key(&health.leader) {
         return Err(MembersError::NoLeader);
     }
@@ -131,7 +149,12 @@ pub(crate) fn plan(observed: &StoredMembership, change: &MemberChange, health: &
             members.is_free(peer_urls, Some(*id))?;
             members.describe(*id, |info| info.peer_urls.clone_from(peer_urls))
         }
-        MemberChange::Describe { id, name, client_urls, newest_level } => members.describe(*id, |info| {
+        MemberChange::Describe {
+            id,
+            name,
+            client_urls,
+            newest_level,
+        } => members.describe(*id, |info| {
             info.name.clone_from(name);
             info.client_urls.clone_from(client_urls);
             info.newest_level = *newest_level;
@@ -140,13 +163,17 @@ pub(crate) fn plan(observed: &StoredMembership, change: &MemberChange, health: &
     }
 }
 
-/// The step before a promotion: the learner becomes eligible to vote. It is a separate step, because openraft cannot
-/// change voters and member data at once.
+/// The step before a promotion: the learner becomes eligible to vote. It is a separate step,
+/// because openraft cannot change voters and member data at once.
 ///
 /// # Errors
 ///
 /// [`MembersError`]: the reason why the learner cannot be promoted.
-pub(crate) fn plan_promotion(observed: &StoredMembership, id: MemberId, health: &Health) -> Result<Step, MembersError> {
+pub(crate) fn plan_promotion(
+    observed: &StoredMembership,
+    id: MemberId,
+    health: &Health,
+) -> Result<Step, MembersError> {
     let members = Draft::of(observed);
     if members.voters.contains(&id.get()) {
         return Err(MembersError::NotLearner);
@@ -163,8 +190,14 @@ pub(crate) struct Draft {
 
 impl Draft {
     pub(crate) fn of(observed: &StoredMembership) -> Self {
-        let infos = observed.nodes().map(|(id, info)| (*id, info.clone())).collect();
-        Self { voters: observed.voter_ids().collect(), infos }
+        let infos = observed
+            .nodes()
+            .map(|(id, info)| (*id, info.clone()))
+            .collect();
+        Self {
+            voters: observed.voter_ids().collect(),
+            infos,
+        }
     }
 
     fn add(mut self, member: &Member, health: &Health) -> Result<Step, MembersError> {
@@ -174,8 +207,13 @@ impl Draft {
         }
         self.is_free(&member.info.peer_urls, None)?;
         if member.info.voting_role == VotingRole::Learner {
-            let meant = self.infos.iter().filter(|(_, info)| info.voting_role == VotingRole::Learner);
-            if meant.filter(|(id, _)| !self.voters.contains(id)).count() >= health.rules.learners_max {
+            let meant = self
+                .infos
+                .iter()
+                .filter(|(_, info)| info.voting_role == VotingRole::Learner);
+            if meant.filter(|(id, _)| !self.voters.contains(id)).count()
+                >= health.rules.learners_max
+            {
                 return Err(MembersError::TooManyLearners);
             }
         } else if health.rules.strict {
@@ -185,7 +223,8 @@ impl Draft {
         Ok(self.members())
     }
 
-    /// The new member counts as down. A single member may always get a second one; otherwise no cluster could grow.
+    /// The new member counts as down. A single member may always get a second one; otherwise no
+    /// cluster could grow.
     fn may_grow(&self, health: &Health) -> Result<(), MembersError> {
         let needed = quorum(self.expected().count() + 1);
         let started = self.started();
@@ -195,7 +234,11 @@ impl Draft {
         if started < needed {
             return Err(MembersError::NotEnoughStarted);
         }
-        if self.active(health) < needed { Err(MembersError::Unhealthy) } else { Ok(()) }
+        if self.active(health) < needed {
+            Err(MembersError::Unhealthy)
+        } else {
+            Ok(())
+        }
     }
 
     fn remove(mut self, id: u64, health: &Health) -> Result<Step, MembersError> {
@@ -229,15 +272,23 @@ impl Draft {
         if health.rules.strict && self.started() < needed {
             return Err(MembersError::NotEnoughStarted);
         }
-        // It was ready once, but may have stopped since. Without it the change itself might never be committed.
+        // It was ready once, but may have stopped since. Without it the change itself might never
+        // be committed.
         if health.rules.strict && self.active(health) < needed {
             return Err(MembersError::Unhealthy);
         }
         Ok(self.members())
     }
 
-    fn describe(mut self, id: MemberId, change: impl FnOnce(&mut MemberInfo)) -> Result<Step, MembersError> {
-        let info = self.infos.get_mut(&id.get()).ok_or(MembersError::NotFound)?;
+    fn describe(
+        mut self,
+        id: MemberId,
+        change: impl FnOnce(&mut MemberInfo),
+    ) -> Result<Step, MembersError> {
+        let info = self
+            .infos
+            .get_mut(&id.get())
+            .ok_or(MembersError::NotFound)?;
         let before = info.clone();
         change(info);
         if *info == before {
@@ -247,9 +298,18 @@ impl Draft {
     }
 
     fn is_free(&self, urls: &[String], of: Option<MemberId>) -> Result<(), MembersError> {
-        let others = self.infos.iter().filter(|(id, _)| Some(**id) != of.map(MemberId::get));
-        let is_taken = others.flat_map(|(_, info)| &info.peer_urls).any(|url| urls.contains(url));
-        if is_taken { Err(MembersError::PeerUrlExists) } else { Ok(()) }
+        let others = self
+            .infos
+            .iter()
+            .filter(|(id, _)| Some(**id) != of.map(MemberId::get));
+        let is_taken = others
+            .flat_map(|(_, info)| &info.peer_urls)
+            .any(|url| urls.contains(url));
+        if is_taken {
+            Err(MembersError::PeerUrlExists)
+        } else {
+            Ok(())
+        }
     }
 
     /// Members that vote or are eligible to.
@@ -265,7 +325,10 @@ impl Draft {
     }
 
     fn active(&self, health: &Health) -> usize {
-        self.voters.iter().filter(|id| health.active.contains(id)).count()
+        self.voters
+            .iter()
+            .filter(|id| health.active.contains(id))
+            .count()
     }
 
     /// Whether the voters that answer are a majority, so that they can commit this membership.
@@ -290,27 +353,65 @@ mod tests {
     use crate::types::log_id;
 
     fn info(id: u64) -> MemberInfo {
-        MemberInfo { name: format!("n{id}"), peer_urls: vec![format!("http://{id}")], ..MemberInfo::default() }
+        MemberInfo {
+            name: format!("n{id}"),
+            peer_urls: vec![format!("http://{id}")],
+            ..MemberInfo::default()
+        }
     }
 
     fn observed(voters: &[u64], learners: &[u64], unstarted: &[u64]) -> StoredMembership {
         let ids = voters.iter().chain(learners);
         let infos = ids.map(|id| {
-            let name = if unstarted.contains(id) { String::new() } else { info(*id).name };
-            let voting_role = if learners.contains(id) { VotingRole::Learner } else { VotingRole::Spare };
-            (*id, MemberInfo { name, voting_role, ..info(*id) })
+            let name = if unstarted.contains(id) {
+                String::new()
+            } else {
+                info(*id).name
+            };
+            let voting_role = if learners.contains(id) {
+                VotingRole::Learner
+            } else {
+                VotingRole::Spare
+            };
+            (
+                *id,
+                MemberInfo {
+                    name,
+                    voting_role,
+                    ..info(*id)
+                },
+            )
         });
-        let membership = Membership::new(vec![voters.iter().copied().collect()], infos.collect::<BTreeMap<_, _>>());
+        let membership = Membership::new(
+            vec![voters.iter().copied().collect()],
+            infos.collect::<BTreeMap<_, _>>(),
+        );
         StoredMembership::new(Some(log_id(1, 1)), membership.unwrap())
     }
 
     fn health(active: &[u64], ready: &[u64]) -> Health {
-        let rules = Reconfiguration { strict: true, learners_max: 1, is_automatic: true };
-        Health { leader: 1, active: active.iter().copied().collect(), ready: ready.iter().copied().collect(), rules }
+        let rules = Reconfiguration {
+            strict: true,
+            learners_max: 1,
+            is_automatic: true,
+        };
+        Health {
+            leader: 1,
+            active: active.iter().copied().collect(),
+            ready: ready.iter().copied().collect(),
+            rules,
+        }
     }
 
     fn add(id: u64, voting_role: VotingRole) -> MemberChange {
-        MemberChange::Add(Member { id: MemberId::new(id), info: MemberInfo { voting_role, ..info(id) }, votes: false })
+        MemberChange::Add(Member {
+            id: MemberId::new(id),
+            info: MemberInfo {
+                voting_role,
+                ..info(id)
+            },
+            votes: false,
+        })
     }
 
     fn remove(id: u64) -> MemberChange {
@@ -327,48 +428,106 @@ mod tests {
     #[test]
     fn a_voter_is_added_only_while_a_quorum_of_the_larger_cluster_is_there() {
         let two = observed(&[1, 2], &[], &[2]);
-        assert_eq!(plan(&two, &add(3, VotingRole::Voter), &health(&[1, 2], &[])), Err(MembersError::NotEnoughStarted));
+        assert_eq!(
+            plan(&two, &add(3, VotingRole::Voter), &health(&[1, 2], &[])),
+            Err(MembersError::NotEnoughStarted)
+        );
         let three = observed(&[1, 2, 3], &[], &[]);
         assert_eq!(
-            voters(plan(&three, &add(4, VotingRole::Voter), &health(&[1, 2, 3], &[]))),
+            voters(plan(
+                &three,
+                &add(4, VotingRole::Voter),
+                &health(&[1, 2, 3], &[])
+            )),
             [1, 2, 3],
             "it gets its vote later, when it has caught up"
         );
-        assert_eq!(plan(&three, &add(4, VotingRole::Voter), &health(&[1, 2], &[])), Err(MembersError::Unhealthy));
+        assert_eq!(
+            plan(&three, &add(4, VotingRole::Voter), &health(&[1, 2], &[])),
+            Err(MembersError::Unhealthy)
+        );
         let mut lax = health(&[1], &[]);
         lax.rules.strict = false;
-        assert_eq!(voters(plan(&three, &add(4, VotingRole::Voter), &lax)), [1, 2, 3]);
+        assert_eq!(
+            voters(plan(&three, &add(4, VotingRole::Voter), &lax)),
+            [1, 2, 3]
+        );
     }
 
     #[test]
     fn a_cluster_of_one_does_not_depend_on_its_second_member() {
         let alone = health(&[1], &[]);
-        let Ok(Step::Members(grown)) = plan(&observed(&[1], &[], &[]), &add(2, VotingRole::Voter), &alone) else {
+        let Ok(Step::Members(grown)) = plan(
+            &observed(&[1], &[], &[]),
+            &add(2, VotingRole::Voter),
+            &alone,
+        ) else {
             panic!("no step")
         };
         assert_eq!(grown.voter_ids().collect::<Vec<_>>(), [1]);
         let grown = StoredMembership::new(Some(log_id(1, 2)), grown);
         assert!(members_of(&grown).iter().all(|member| !member.is_learner()));
         assert_eq!(voters(plan(&grown, &remove(2), &alone)), [1]);
-        let MemberInfo { name, client_urls, newest_level, .. } = info(2);
-        let here = MemberChange::Describe { id: MemberId::new(2), name, client_urls, newest_level };
-        assert_eq!(plan(&grown, &here, &health(&[1, 2], &[2])), Ok(Step::Nothing), "it cannot give itself a vote");
-        assert_eq!(plan(&grown, &MemberChange::Confirm(MemberId::new(2)), &alone), Ok(Step::Nothing));
-        assert_eq!(plan(&grown, &MemberChange::Confirm(MemberId::new(3)), &alone), Err(MembersError::NotFound));
+        let MemberInfo {
+            name,
+            client_urls,
+            newest_level,
+            ..
+        } = info(2);
+        let here = MemberChange::Describe {
+            id: MemberId::new(2),
+            name,
+            client_urls,
+            newest_level,
+        };
+        assert_eq!(
+            plan(&grown, &here, &health(&[1, 2], &[2])),
+            Ok(Step::Nothing),
+            "it cannot give itself a vote"
+        );
+        assert_eq!(
+            plan(&grown, &MemberChange::Confirm(MemberId::new(2)), &alone),
+            Ok(Step::Nothing)
+        );
+        assert_eq!(
+            plan(&grown, &MemberChange::Confirm(MemberId::new(3)), &alone),
+            Err(MembersError::NotFound)
+        );
     }
 
     #[test]
     fn ids_and_peer_urls_are_taken_once() {
         let three = observed(&[1, 2], &[3], &[]);
         let all = health(&[1, 2, 3], &[]);
-        assert_eq!(plan(&three, &add(3, VotingRole::Voter), &all), Err(MembersError::IdExists));
-        let same_url = MemberChange::Add(Member { id: MemberId::new(9), info: info(3), votes: false });
-        assert_eq!(plan(&three, &same_url, &all), Err(MembersError::PeerUrlExists));
-        let update = |id, url| MemberChange::Update { id: MemberId::new(id), peer_urls: info(url).peer_urls };
-        assert_eq!(plan(&three, &update(1, 3), &all), Err(MembersError::PeerUrlExists));
+        assert_eq!(
+            plan(&three, &add(3, VotingRole::Voter), &all),
+            Err(MembersError::IdExists)
+        );
+        let same_url = MemberChange::Add(Member {
+            id: MemberId::new(9),
+            info: info(3),
+            votes: false,
+        });
+        assert_eq!(
+            plan(&three, &same_url, &all),
+            Err(MembersError::PeerUrlExists)
+        );
+        let update = |id, url| MemberChange::Update {
+            id: MemberId::new(id),
+            peer_urls: info(url).peer_urls,
+        };
+        assert_eq!(
+            plan(&three, &update(1, 3), &all),
+            Err(MembersError::PeerUrlExists)
+        );
         assert_eq!(plan(&three, &update(1, 1), &all), Ok(Step::Nothing));
-        assert_eq!(plan(&three, &update(9, 9), &all), Err(MembersError::NotFound));
-        let Ok(Step::Infos(infos)) = plan(&three, &update(1, 7), &all) else { panic!("no step") };
+        assert_eq!(
+            plan(&three, &update(9, 9), &all),
+            Err(MembersError::NotFound)
+        );
+        let Ok(Step::Infos(infos)) = plan(&three, &update(1, 7), &all) else {
+            panic!("no step")
+        };
         assert_eq!(infos[&1].peer_urls, info(7).peer_urls);
         assert_eq!(infos[&1].name, "n1");
     }
@@ -376,11 +535,23 @@ mod tests {
     #[test]
     fn a_member_that_is_down_can_be_removed_and_a_needed_one_cannot() {
         let three = observed(&[1, 2, 3], &[], &[]);
-        assert_eq!(voters(plan(&three, &remove(3), &health(&[1, 2], &[]))), [1, 2]);
-        assert_eq!(plan(&three, &remove(2), &health(&[1, 2], &[])), Err(MembersError::Unhealthy));
-        assert_eq!(plan(&three, &remove(4), &health(&[1, 2, 3], &[])), Err(MembersError::NotFound));
+        assert_eq!(
+            voters(plan(&three, &remove(3), &health(&[1, 2], &[]))),
+            [1, 2]
+        );
+        assert_eq!(
+            plan(&three, &remove(2), &health(&[1, 2], &[])),
+            Err(MembersError::Unhealthy)
+        );
+        assert_eq!(
+            plan(&three, &remove(4), &health(&[1, 2, 3], &[])),
+            Err(MembersError::NotFound)
+        );
         let unstarted = observed(&[1, 2, 3], &[], &[2, 3]);
-        assert_eq!(plan(&unstarted, &remove(1), &health(&[1, 2, 3], &[])), Err(MembersError::NotEnoughStarted));
+        assert_eq!(
+            plan(&unstarted, &remove(1), &health(&[1, 2, 3], &[])),
+            Err(MembersError::NotEnoughStarted)
+        );
         assert_eq!(
             plan(&observed(&[1], &[], &[]), &remove(1), &health(&[1], &[])),
             Err(MembersError::NotEnoughStarted)
@@ -390,25 +561,57 @@ mod tests {
     #[test]
     fn a_leader_that_is_removed_changes_nothing_more() {
         let all = health(&[1, 2, 3], &[]);
-        assert_eq!(plan(&observed(&[2, 3], &[], &[]), &remove(3), &all), Err(MembersError::NoLeader));
-        assert_eq!(plan(&observed(&[2, 3], &[], &[]), &remove(1), &all), Err(MembersError::NoLeader));
+        assert_eq!(
+            plan(&observed(&[2, 3], &[], &[]), &remove(3), &all),
+            Err(MembersError::NoLeader)
+        );
+        assert_eq!(
+            plan(&observed(&[2, 3], &[], &[]), &remove(1), &all),
+            Err(MembersError::NoLeader)
+        );
     }
 
     #[test]
     fn learners_are_few_and_must_catch_up() {
         let with_learner = observed(&[1, 2], &[3], &[]);
         let all = health(&[1, 2, 3], &[]);
-        assert_eq!(plan(&with_learner, &add(4, VotingRole::Learner), &all), Err(MembersError::TooManyLearners));
+        assert_eq!(
+            plan(&with_learner, &add(4, VotingRole::Learner), &all),
+            Err(MembersError::TooManyLearners)
+        );
         let promote = |observed, id, health| plan_promotion(observed, MemberId::new(id), health);
-        assert_eq!(promote(&with_learner, 3, &all), Err(MembersError::LearnerNotReady));
-        assert_eq!(promote(&with_learner, 1, &all), Err(MembersError::NotLearner));
+        assert_eq!(
+            promote(&with_learner, 3, &all),
+            Err(MembersError::LearnerNotReady)
+        );
+        assert_eq!(
+            promote(&with_learner, 1, &all),
+            Err(MembersError::NotLearner)
+        );
         assert_eq!(promote(&with_learner, 9, &all), Err(MembersError::NotFound));
-        let (pair, gone) = (observed(&[1], &[3], &[]), health(&[1], &[3]));
-        assert_eq!(promote(&pair, 3, &gone), Err(MembersError::Unhealthy), "a member that is down gets no vote");
+        let pair = observed(&[1], &[3], &[]);
+        let gone = health(&[1], &[3]);
+        assert_eq!(
+            promote(&pair, 3, &gone),
+            Err(MembersError::Unhealthy),
+            "a member that is down gets no vote"
+        );
         let ready = health(&[1, 2, 3], &[3]);
-        let Ok(Step::Infos(infos)) = promote(&with_learner, 3, &ready) else { panic!("no step") };
+        let Ok(Step::Infos(infos)) = promote(&with_learner, 3, &ready) else {
+            panic!("no step")
+        };
         assert_eq!(infos[&3].voting_role, VotingRole::Voter);
-        assert_eq!(voters(plan(&with_learner, &MemberChange::Promote(MemberId::new(3)), &ready)), [1, 2, 3]);
-        assert_eq!(voters(plan(&with_learner, &remove(3), &health(&[1, 2], &[]))), [1, 2]);
+        assert_eq!(
+            voters(plan(
+                &with_learner,
+                &MemberChange::Promote(MemberId::new(3)),
+                &ready
+            )),
+            [1, 2, 3]
+        );
+        assert_eq!(
+            voters(plan(&with_learner, &remove(3), &health(&[1, 2], &[]))),
+            [1, 2]
+        );
     }
 }

@@ -8,7 +8,8 @@ use tokio::time::Instant;
 
 use crate::types::MemberInfo;
 
-/// Maximum number of refused applicants in memory, and time for which each is kept after its last request.
+/// Maximum number of refused applicants in memory, and time for which each is kept after its last
+/// request.
 const WAITING_MAX: usize = 64;
 const WAITING_KEPT: Duration = Duration::from_secs(10);
 
@@ -29,16 +30,29 @@ pub(crate) struct RefusedJoins(Arc<Mutex<Vec<(Instant, WaitingMember)>>>);
 
 impl RefusedJoins {
     pub(crate) fn note(&self, info: &MemberInfo, reason: &str) {
-        let MemberInfo { name, peer_urls, .. } = info.clone();
+        let MemberInfo {
+            name, peer_urls, ..
+        } = info.clone();
         let mut refused = self.0.lock();
         refused.retain(|(at, waiting)| at.elapsed() < WAITING_KEPT && waiting.name != name);
         if refused.len() < WAITING_MAX {
-            refused.push((Instant::now(), WaitingMember { name, peer_urls, reason: reason.to_owned() }));
+            refused.push((
+                Instant::now(),
+                WaitingMember {
+                    name,
+                    peer_urls,
+                    reason: reason.to_owned(),
+                },
+            ));
         }
     }
 
     pub(crate) fn recent(&self) -> Vec<WaitingMember> {
         let refused = self.0.lock();
-        refused.iter().filter(|(at, _)| at.elapsed() < WAITING_KEPT).map(|(_, waiting)| waiting.clone()).collect()
+        refused
+            .iter()
+            .filter(|(at, _)| at.elapsed() < WAITING_KEPT)
+            .map(|(_, waiting)| waiting.clone())
+            .collect()
     }
 }

@@ -1,8 +1,9 @@
-//! Detects that the cluster continues without this member, whose data are then useless. The member stops, so that its
-//! next start can rejoin.
+//! Detects that the cluster continues without this member, whose data are then useless. The member
+//! stops, so that its next start can rejoin.
 //!
-//! Usually it learns of its removal from its own log. A member without a leader looks for one and asks it. Only a
-//! leader confirmed by a majority can confirm the removal; any other hint is only a reason to ask.
+//! Usually it learns of its removal from its own log. A member without a leader looks for one and
+//! asks it. Only a leader confirmed by a majority can confirm the removal; any other hint is only a
+//! reason to ask.
 
 use std::time::Duration;
 
@@ -17,20 +18,21 @@ use crate::fault::FaultReport;
 use crate::handle::Handle;
 use crate::log_throttle::LogThrottle;
 use crate::membership::probe::{
-    PROBE_TIMEOUT, confirmed_leader, header_of_stranger, is_succeeded, is_waiting, leader_of, probe_all,
+    PROBE_TIMEOUT, confirmed_leader, header_of_stranger, is_succeeded, is_waiting, leader_of,
+    probe_all,
 };
 use crate::membership::reconfiguration::quorum;
 use crate::types::model_log_id;
 
-/// Time between the detection and the stop. Meanwhile a leader that removed itself hands over, and its followers learn
-/// of the removal.
+/// Time between the detection and the stop. Meanwhile a leader that removed itself hands over, and
+/// its followers learn of the removal.
 const LINGER: Duration = Duration::from_secs(1);
 
 /// Time without a leader after which a member looks for one, and interval of that search.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 
-/// Number of consecutive searches without success after which the cluster may have been given up: a minute or more. A
-/// majority that was only unreachable finds a leader much earlier.
+/// Number of consecutive searches without success after which the cluster may have been given up: a
+/// minute or more. A majority that was only unreachable finds a leader much earlier.
 const LOOKS_FOR_SUCCESSOR: u32 = 20;
 
 /// Timeout of the leader's answer.
@@ -39,8 +41,8 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Checks whether the cluster continues without this member.
 pub(crate) struct RemovalTask {
     pub(crate) handle: Handle,
-    /// Whether this member belonged to the cluster when it last stopped. It may have been killed before it could report
-    /// its removal.
+    /// Whether this member belonged to the cluster when it last stopped. It may have been killed
+    /// before it could report its removal.
     pub(crate) was_in: bool,
     /// Clusters that this one has succeeded, each time that one of their members calls.
     pub(crate) former: mpsc::Receiver<ClusterId>,
@@ -51,7 +53,9 @@ impl RemovalTask {
     /// Runs until it is dropped.
     pub(crate) async fn run(mut self) {
         let member = self.handle.config.member.get();
-        let (lost, left_behind, mut looks_alone) = (LogThrottle::default(), LogThrottle::default(), 0);
+        let lost = LogThrottle::default();
+        let left_behind = LogThrottle::default();
+        let mut looks_alone = 0;
         // The newest committed membership.
         let mut newest = self.handle.applied.roster.subscribe();
         let mut looks = interval(LOOK_EVERY);
@@ -85,17 +89,29 @@ impl RemovalTask {
 
     /// Whether this member has no leader and leads no other member.
     fn is_left_alone(&self) -> bool {
-        !self.handle.leader_lease.last_heartbeat.is_within(LOOK_EVERY) && !self.handle.is_followed()
+        !self
+            .handle
+            .leader_lease
+            .last_heartbeat
+            .is_within(LOOK_EVERY)
+            && !self.handle.is_followed()
     }
 
     /// Looks for a leader, and asks it whether this member belongs to the cluster.
     async fn look_for_leader(&self, lost: &LogThrottle) {
-        let (own, known) = (self.handle.config.member.get(), self.handle.effective_membership());
+        let own = self.handle.config.member.get();
+        let known = self.handle.effective_membership();
         let others: Vec<_> = known.nodes().filter(|(id, _)| **id != own).collect();
-        let listed =
-            self.handle.config.others.iter().filter(|urls| others.iter().all(|(_, info)| info.peer_urls != **urls));
+        let listed = self
+            .handle
+            .config
+            .others
+            .iter()
+            .filter(|urls| others.iter().all(|(_, info)| info.peer_urls != **urls));
         let urls = others.iter().map(|(_, info)| &info.peer_urls).chain(listed);
-        let peers: Vec<_> = urls.map(|urls| self.handle.peers.dialer().dial(urls)).collect();
+        let peers: Vec<_> = urls
+            .map(|urls| self.handle.peers.dialer().dial(urls))
+            .collect();
         let answers = probe_all(&peers, PROBE_TIMEOUT).await;
         for answer in answers.iter().flatten() {
             if let Some(error) = self.ask(answer).await {
@@ -103,7 +119,10 @@ impl RemovalTask {
             }
         }
         // Members without data that answer at addresses of voters.
-        let empty = others.iter().zip(&answers).filter(|(_, answer)| answer.as_ref().is_some_and(is_waiting));
+        let empty = others
+            .iter()
+            .zip(&answers)
+            .filter(|(_, answer)| answer.as_ref().is_some_and(is_waiting));
         let empty = empty.filter(|((id, _), _)| known.voter_ids().any(|voter| voter == **id));
         let names: Vec<_> = empty.map(|((_, info), _)| info.name.as_str()).collect();
         let voters = known.voter_ids().count();
@@ -117,11 +136,13 @@ impl RemovalTask {
         }
     }
 
-    /// Asks the leader named in an answer. Returns the reason why this member has to stop, if there is one.
+    /// Asks the leader named in an answer. Returns the reason why this member has to stop, if there
+    /// is one.
     async fn ask(&self, answer: &ProbeResponse) -> Option<Error> {
         use pb::change_members_request::Change;
         use pb::change_members_response::Outcome;
-        let (peers, own) = (&self.handle.peers, self.handle.config.member);
+        let peers = &self.handle.peers;
+        let own = self.handle.config.member;
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("removal that any member may tell")
             && answer.members.iter().all(|member| member.id != own.get())
@@ -131,30 +152,64 @@ impl RemovalTask {
         let leader = leader_of(answer)?;
         if answer.cluster_id != peers.header(leader.id).cluster_id {
             let has_only_founders = self.handle.last_log().is_some_and(|last| last.index == 0);
-            return has_only_founders.then(|| Error::OtherFounders(ClusterId::new(answer.cluster_id)));
+            return has_only_founders
+                .then(|| Error::OtherFounders(ClusterId::new(answer.cluster_id)));
         }
-        let (header, change) = (header_of_stranger(answer, own), Change::Confirm(own.get()));
-        let request = pb::ChangeMembersRequest { header: Some(header), change: Some(change) };
-        let response = peers.dialer().dial(&leader.peer_urls).change_members(request, ASK_TIMEOUT).await.ok()?;
-        let Some(Outcome::Refused(refusal)) = response.outcome else { return None };
+        let header = header_of_stranger(answer, own);
+        let change = Change::Confirm(own.get());
+        let request = pb::ChangeMembersRequest {
+            header: Some(header),
+            change: Some(change),
+        };
+        let response = peers
+            .dialer()
+            .dial(&leader.peer_urls)
+            .change_members(request, ASK_TIMEOUT)
+            .await
+            .ok()?;
+        let Some(Outcome::Refused(refusal)) = response.outcome else {
+            return None;
+        };
         (refusal.reason() == pb::members_refusal::Reason::NotFound).then_some(Error::Removed)
     }
 
     /// Checks whether another member has continued as a new cluster, as each start does.
     async fn look_for_successor(&self, left_behind: &LogThrottle) {
-        let Some(last) = self.handle.last_log() else { return };
-        let (peers, last) = (&self.handle.peers, model_log_id(last));
+        let Some(last) = self.handle.last_log() else {
+            return;
+        };
+        let peers = &self.handle.peers;
+        let last = model_log_id(last);
         let cluster = ClusterId::new(peers.header(0).cluster_id);
-        if let Err(error) = is_succeeded(cluster, last, &self.handle.config.others, peers.dialer(), left_behind).await {
+        if let Err(error) = is_succeeded(
+            cluster,
+            last,
+            &self.handle.config.others,
+            peers.dialer(),
+            left_behind,
+        )
+        .await
+        {
             self.fault.report(error);
         }
     }
 
-    /// Checks whether a cluster that this one has succeeded still runs. Then this one must not continue.
+    /// Checks whether a cluster that this one has succeeded still runs. Then this one must not
+    /// continue.
     async fn look_for_former(&self, cluster: ClusterId) {
         let dialer = self.handle.peers.dialer();
-        let peers: Vec<_> = self.handle.config.others.iter().map(|urls| dialer.dial(urls)).collect();
-        let answers: Vec<_> = probe_all(&peers, PROBE_TIMEOUT).await.into_iter().flatten().collect();
+        let peers: Vec<_> = self
+            .handle
+            .config
+            .others
+            .iter()
+            .map(|urls| dialer.dial(urls))
+            .collect();
+        let answers: Vec<_> = probe_all(&peers, PROBE_TIMEOUT)
+            .await
+            .into_iter()
+            .flatten()
+            .collect();
         if let Some(leader) = confirmed_leader(cluster, &answers, dialer).await {
             self.fault.report(Error::FormerClusterAlive(leader));
         }

@@ -1,4 +1,5 @@
-//! The membership, as of the entries that this member has applied. Every membership in it is committed.
+//! The membership, as of the entries that this member has applied. Every membership in it is
+//! committed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -20,14 +21,16 @@ pub struct Member {
 }
 
 impl Member {
-    /// Whether it is a learner in etcd's sense: it has no vote, and gets none unless an operator promotes it.
+    /// Whether it is a learner in etcd's sense: it has no vote, and gets none unless an operator
+    /// promotes it.
     #[must_use]
     pub fn is_learner(&self) -> bool {
         !self.votes && self.info.voting_role == VotingRole::Learner
     }
 }
 
-/// The newest committed membership on this member. Clones are cheap; the apply worker is the only writer.
+/// The newest committed membership on this member. Clones are cheap; the apply worker is the only
+/// writer.
 #[derive(Clone, Debug)]
 pub(crate) struct Roster {
     newest: watch::Sender<StoredMembership>,
@@ -37,7 +40,10 @@ pub(crate) struct Roster {
 
 impl Roster {
     pub(crate) fn new(membership: StoredMembership) -> Self {
-        Self { newest: watch::Sender::new(membership), level: Arc::default() }
+        Self {
+            newest: watch::Sender::new(membership),
+            level: Arc::default(),
+        }
     }
 
     /// The level of the cluster, as of the applied entries.
@@ -75,7 +81,10 @@ impl Roster {
 
     /// The peer URLs of a member, if it exists.
     pub(crate) fn peer_urls(&self, member: u64) -> Option<Vec<String>> {
-        self.newest.borrow().get_node(&member).map(|info| info.peer_urls.clone())
+        self.newest
+            .borrow()
+            .get_node(&member)
+            .map(|info| info.peer_urls.clone())
     }
 
     /// Whether `member` belongs to the cluster, with or without a vote.
@@ -91,7 +100,9 @@ impl Roster {
     /// Whether `member` is a learner in etcd's sense. Every call of a client checks this.
     pub(crate) fn is_learner(&self, member: u64) -> bool {
         let newest = self.newest.borrow();
-        let is_meant_to = newest.get_node(&member).is_some_and(|info| info.voting_role == VotingRole::Learner);
+        let is_meant_to = newest
+            .get_node(&member)
+            .is_some_and(|info| info.voting_role == VotingRole::Learner);
         is_meant_to && !has_vote(&newest, member)
     }
 
@@ -99,7 +110,11 @@ impl Roster {
     pub(crate) fn others_of_three(&self, member: u64) -> Vec<u64> {
         let newest = self.newest.borrow();
         let others = newest.voter_ids().filter(|voter| *voter != member);
-        if newest.voter_ids().count() <= 3 { others.collect() } else { Vec::new() }
+        if newest.voter_ids().count() <= 3 {
+            others.collect()
+        } else {
+            Vec::new()
+        }
     }
 
     /// Whether these members are a quorum.
@@ -116,13 +131,19 @@ impl Roster {
 /// Whether these are a majority of the voters, and in a joint membership of both halves.
 pub(crate) fn are_quorum(members: &[u64], membership: &Membership) -> bool {
     membership.get_joint_config().iter().all(|voters| {
-        let voting = members.iter().filter(|member| voters.contains(member)).count();
+        let voting = members
+            .iter()
+            .filter(|member| voters.contains(member))
+            .count();
         voting > voters.len() / 2
     })
 }
 
 fn has_vote(membership: &StoredMembership, member: u64) -> bool {
-    membership.get_joint_config().iter().any(|config| config.contains(&member))
+    membership
+        .get_joint_config()
+        .iter()
+        .any(|config| config.contains(&member))
 }
 
 /// The members of a membership, by ascending id.
@@ -143,17 +164,29 @@ mod tests {
     use crate::types::{Membership, log_id};
 
     fn membership(index: u64, voters: &[u64], learners: &[u64]) -> StoredMembership {
-        let learner = MemberInfo { voting_role: VotingRole::Learner, ..MemberInfo::default() };
+        let learner = MemberInfo {
+            voting_role: VotingRole::Learner,
+            ..MemberInfo::default()
+        };
         let nodes = voters.iter().map(|id| (*id, MemberInfo::default()));
-        let nodes: BTreeMap<_, _> = nodes.chain(learners.iter().map(|id| (*id, learner.clone()))).collect();
+        let nodes: BTreeMap<_, _> = nodes
+            .chain(learners.iter().map(|id| (*id, learner.clone())))
+            .collect();
         let voters = BTreeSet::from_iter(voters.iter().copied());
-        StoredMembership::new(Some(log_id(1, index)), Membership::new(vec![voters], nodes).unwrap())
+        StoredMembership::new(
+            Some(log_id(1, index)),
+            Membership::new(vec![voters], nodes).unwrap(),
+        )
     }
 
     #[test]
     fn members_are_sorted_and_learners_marked() {
         let roster = Roster::new(membership(7, &[9, 2], &[5]));
-        let found: Vec<_> = roster.members().into_iter().map(|member| (member.id.get(), member.is_learner())).collect();
+        let found: Vec<_> = roster
+            .members()
+            .into_iter()
+            .map(|member| (member.id.get(), member.is_learner()))
+            .collect();
         assert_eq!(found, [(2, false), (5, true), (9, false)]);
         assert!(!roster.is_sole_voter(2));
         assert!(roster.is_learner(5) && !roster.is_learner(2) && !roster.is_learner(7));
@@ -162,8 +195,13 @@ mod tests {
     }
 
     fn joint(configs: &[&[u64]]) -> Membership {
-        let configs: Vec<BTreeSet<u64>> = configs.iter().map(|voters| voters.iter().copied().collect()).collect();
-        let nodes: BTreeMap<u64, MemberInfo> = (1..=5).map(|member| (member, MemberInfo::default())).collect();
+        let configs: Vec<BTreeSet<u64>> = configs
+            .iter()
+            .map(|voters| voters.iter().copied().collect())
+            .collect();
+        let nodes: BTreeMap<u64, MemberInfo> = (1..=5)
+            .map(|member| (member, MemberInfo::default()))
+            .collect();
         Membership::new(configs, nodes).expect("all voters are members")
     }
 
@@ -181,7 +219,11 @@ mod tests {
             (&[1, 2], &[&[1, 2, 3], &[1, 3, 4]], false),
             (&[1, 2], &[&[1, 2, 3], &[1, 2, 3, 4, 5]], false),
         ] {
-            assert_eq!(are_quorum(members, &joint(configs)), expected, "{members:?} of {configs:?}");
+            assert_eq!(
+                are_quorum(members, &joint(configs)),
+                expected,
+                "{members:?} of {configs:?}"
+            );
         }
     }
 }

@@ -1,13 +1,14 @@
-//! Selection of the voters: the leader moves votes automatically, one at a time, so that the cluster tolerates as many
-//! failures as possible.
+//! Selection of the voters: the leader moves votes automatically, one at a time, so that the
+//! cluster tolerates as many failures as possible.
 //!
-//! It keeps the number of voters odd, because an even number tolerates no more failures than the odd one below. A
-//! member gets its vote when it has caught up. A voter that does not answer for long loses its vote to a member that
-//! can use it, or to none if fewer voters need a smaller majority. It stays a member, and gets a vote again when it
-//! returns. Votes requested by an operator are given regardless of their number.
+//! It keeps the number of voters odd, because an even number tolerates no more failures than the
+//! odd one below. A member gets its vote when it has caught up. A voter that does not answer for
+//! long loses its vote to a member that can use it, or to none if fewer voters need a smaller
+//! majority. It stays a member, and gets a vote again when it returns. Votes requested by an
+//! operator are given regardless of their number.
 //!
-//! The leader counts checks instead of time, because a leader that was paused must not conclude that all others were
-//! silent.
+//! The leader counts checks instead of time, because a leader that was paused must not conclude
+//! that all others were silent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,8 +28,8 @@ const VOTERS_MAX: usize = 7;
 /// Number of consecutive checks without an answer after which a voter may lose its vote.
 const SILENT_LOOKS: u32 = 60;
 
-/// Number of consecutive checks without an answer after which a member without a vote is removed: a day, with one check
-/// a second.
+/// Number of consecutive checks without an answer after which a member without a vote is removed: a
+/// day, with one check a second.
 const DROPPED_LOOKS: u32 = 24 * 60 * 60;
 
 /// Change of the votes.
@@ -40,9 +41,9 @@ enum Move {
     Give(u64),
 }
 
-/// The next change, if there is one that makes the cluster stronger. `waiting` are the eligible members without a vote
-/// that answer and have caught up; `silent` those that have not answered for long. Without `is_automatic`, only votes
-/// requested by an operator change.
+/// The next change, if there is one that makes the cluster stronger. `waiting` are the eligible
+/// members without a vote that answer and have caught up; `silent` those that have not answered for
+/// long. Without `is_automatic`, only votes requested by an operator change.
 fn next(
     voters: &BTreeSet<u64>,
     waiting: &BTreeMap<u64, VotingRole>,
@@ -50,16 +51,22 @@ fn next(
     is_automatic: bool,
 ) -> Option<Move> {
     let lost: Vec<u64> = voters.intersection(silent).copied().collect();
-    let is_in_the_way = !waiting.is_empty() || quorum(voters.len() - lost.len()) < quorum(voters.len());
+    let is_in_the_way =
+        !waiting.is_empty() || quorum(voters.len() - lost.len()) < quorum(voters.len());
     if let Some(first) = lost.first().filter(|_| is_automatic && is_in_the_way) {
         return Some(Move::Take(*first));
     }
     if voters.len() >= VOTERS_MAX {
         return None;
     }
-    let asked = waiting.iter().find(|(_, voting_role)| **voting_role == VotingRole::Voter);
+    let asked = waiting
+        .iter()
+        .find(|(_, voting_role)| **voting_role == VotingRole::Voter);
     let needed = if voters.len().is_multiple_of(2) { 1 } else { 2 };
-    let spare = waiting.iter().next().filter(|_| is_automatic && waiting.len() >= needed);
+    let spare = waiting
+        .iter()
+        .next()
+        .filter(|_| is_automatic && waiting.len() >= needed);
     asked.or(spare).map(|(id, _)| Move::Give(*id))
 }
 
@@ -89,38 +96,62 @@ impl VotesTask {
 
     /// One check.
     async fn look(&self) {
-        let (observed, health) = (self.handle.effective_membership(), self.handle.health());
+        let observed = self.handle.effective_membership();
+        let health = self.handle.health();
         let mut draft = Draft::of(&observed);
-        self.handle.silent_members.count(draft.infos.keys().copied(), &health.active);
+        self.handle
+            .silent_members
+            .count(draft.infos.keys().copied(), &health.active);
         let is_ready = |id: &u64| health.ready.contains(id);
         #[cfg(feature = "seeded-bugs")]
         let is_ready = |id: &u64| is_ready(id) || model::seeded_bug("vote before the log is there");
-        let may_vote = |id: &u64| health.active.contains(id) && is_ready(id) && !draft.voters.contains(id);
-        let waiting = draft.infos.iter().filter(|(id, info)| info.voting_role != VotingRole::Learner && may_vote(id));
+        let may_vote =
+            |id: &u64| health.active.contains(id) && is_ready(id) && !draft.voters.contains(id);
+        let waiting = draft
+            .infos
+            .iter()
+            .filter(|(id, info)| info.voting_role != VotingRole::Learner && may_vote(id));
         let waiting = waiting.map(|(id, info)| (*id, info.voting_role)).collect();
         let silent = self.handle.silent_members.silent(SILENT_LOOKS);
         let done = match next(&draft.voters, &waiting, &silent, health.rules.is_automatic) {
             Some(Move::Take(id)) => {
                 draft.voters.remove(&id);
-                Some((id, "a member has been silent for long, and loses its vote until it returns"))
+                Some((
+                    id,
+                    "a member has been silent for long, and loses its vote until it returns",
+                ))
             }
             Some(Move::Give(id)) => {
                 draft.voters.insert(id);
                 Some((id, "a member votes from now on"))
             }
             None => {
-                let is_spare = |id: &u64| draft.infos.get(id).is_some_and(|info| info.voting_role == VotingRole::Spare);
+                let is_spare = |id: &u64| {
+                    draft
+                        .infos
+                        .get(id)
+                        .is_some_and(|info| info.voting_role == VotingRole::Spare)
+                };
                 let gone = self.handle.silent_members.silent(DROPPED_LOOKS);
-                let gone = gone.difference(&draft.voters).copied().find(|id| self.drops && is_spare(id));
+                let gone = gone
+                    .difference(&draft.voters)
+                    .copied()
+                    .find(|id| self.drops && is_spare(id));
                 gone.map(|id| {
                     draft.infos.remove(&id);
                     (id, "a member without a vote has been silent for a day, and is dropped. It can join again")
                 })
             }
         };
-        let Some((id, what)) = done.filter(|_| draft.can_agree(&health)) else { return };
+        let Some((id, what)) = done.filter(|_| draft.can_agree(&health)) else {
+            return;
+        };
         // If the step is overtaken or takes longer, the next check decides again.
-        let appended = timeout(self.interval, self.handle.append_step(&observed, draft.members())).await;
+        let appended = timeout(
+            self.interval,
+            self.handle.append_step(&observed, draft.members()),
+        )
+        .await;
         if let Ok(Ok(())) = appended {
             tracing::info!(member = format_args!("{id:x}"), "{what}");
         }
@@ -145,19 +176,89 @@ mod tests {
     #[test]
     fn votes_follow_the_table_of_situations() {
         for (voters, waiting, silent, expected, why) in [
-            (&[1, 2, 3][..], &[4][..], &[3][..], Some(Move::Take(3)), "a spare replaces the silent voter"),
-            (&[1, 2], &[4], &[3], Some(Move::Give(4)), "at the next check"),
-            (&[1], &[2], &[], None, "two voters tolerate no failure, like one"),
-            (&[1], &[2, 3], &[], Some(Move::Give(2)), "three tolerate one"),
-            (&[1, 2], &[3], &[], Some(Move::Give(3)), "the second of two moves"),
-            (&[1, 2, 3], &[], &[3], None, "two of two are no better than two of three"),
-            (&[1, 2, 3, 4, 5], &[], &[5], None, "five with one silent tolerate one more failure"),
-            (&[1, 2, 3, 4, 5], &[], &[4, 5], Some(Move::Take(4)), "three of three tolerate more than three of five"),
-            (&[1, 2, 3, 5], &[], &[4, 5], Some(Move::Take(5)), "at the next check"),
-            (&[1, 2, 3], &[4, 5], &[], Some(Move::Give(4)), "the two have returned"),
-            (&[1, 2, 3, 4, 5, 6, 7], &[8, 9], &[], None, "there are enough"),
+            (
+                &[1, 2, 3][..],
+                &[4][..],
+                &[3][..],
+                Some(Move::Take(3)),
+                "a spare replaces the silent voter",
+            ),
+            (
+                &[1, 2],
+                &[4],
+                &[3],
+                Some(Move::Give(4)),
+                "at the next check",
+            ),
+            (
+                &[1],
+                &[2],
+                &[],
+                None,
+                "two voters tolerate no failure, like one",
+            ),
+            (
+                &[1],
+                &[2, 3],
+                &[],
+                Some(Move::Give(2)),
+                "three tolerate one",
+            ),
+            (
+                &[1, 2],
+                &[3],
+                &[],
+                Some(Move::Give(3)),
+                "the second of two moves",
+            ),
+            (
+                &[1, 2, 3],
+                &[],
+                &[3],
+                None,
+                "two of two are no better than two of three",
+            ),
+            (
+                &[1, 2, 3, 4, 5],
+                &[],
+                &[5],
+                None,
+                "five with one silent tolerate one more failure",
+            ),
+            (
+                &[1, 2, 3, 4, 5],
+                &[],
+                &[4, 5],
+                Some(Move::Take(4)),
+                "three of three tolerate more than three of five",
+            ),
+            (
+                &[1, 2, 3, 5],
+                &[],
+                &[4, 5],
+                Some(Move::Take(5)),
+                "at the next check",
+            ),
+            (
+                &[1, 2, 3],
+                &[4, 5],
+                &[],
+                Some(Move::Give(4)),
+                "the two have returned",
+            ),
+            (
+                &[1, 2, 3, 4, 5, 6, 7],
+                &[8, 9],
+                &[],
+                None,
+                "there are enough",
+            ),
         ] {
-            assert_eq!(next(&set(voters), &spares(waiting), &set(silent), true), expected, "{why}");
+            assert_eq!(
+                next(&set(voters), &spares(waiting), &set(silent), true),
+                expected,
+                "{why}"
+            );
         }
     }
 
@@ -165,7 +266,10 @@ mod tests {
     fn a_vote_that_an_operator_asked_for_is_given_in_any_case() {
         let waiting = BTreeMap::from([(2, VotingRole::Spare), (3, VotingRole::Voter)]);
         for is_automatic in [true, false] {
-            assert_eq!(next(&set(&[1]), &waiting, &set(&[]), is_automatic), Some(Move::Give(3)));
+            assert_eq!(
+                next(&set(&[1]), &waiting, &set(&[]), is_automatic),
+                Some(Move::Give(3))
+            );
         }
         let by_itself = next(&set(&[1, 2, 3]), &spares(&[4, 5]), &set(&[3]), false);
         assert_eq!(by_itself, None, "no other vote changes");
@@ -190,12 +294,16 @@ mod tests {
         }
 
         fn one_of(random: &mut SmallRng, from: &BTreeSet<u64>) -> Option<u64> {
-            (!from.is_empty()).then(|| from.iter().nth(random.random_range(0..from.len())).copied()).flatten()
+            (!from.is_empty())
+                .then(|| from.iter().nth(random.random_range(0..from.len())).copied())
+                .flatten()
         }
 
         /// Simulates a failure or a recovery.
         fn suffer(&mut self, random: &mut SmallRng) {
-            let Some(hit) = Self::one_of(random, &self.members) else { return };
+            let Some(hit) = Self::one_of(random, &self.members) else {
+                return;
+            };
             match random.random_range(0..4) {
                 0 => self.dead.extend([hit]),
                 1 => self.dead.retain(|id| *id != hit),
@@ -222,13 +330,20 @@ mod tests {
                     return;
                 }
                 let waiting: Vec<u64> = self.members.difference(&self.voters).copied().collect();
-                let waiting: Vec<u64> = waiting.into_iter().filter(|id| !self.dead.contains(id)).collect();
+                let waiting: Vec<u64> = waiting
+                    .into_iter()
+                    .filter(|id| !self.dead.contains(id))
+                    .collect();
                 match next(&self.voters, &spares(&waiting), &self.dead, true) {
                     Some(Move::Take(id)) => assert!(self.voters.remove(&id)),
                     Some(Move::Give(id)) => assert!(self.voters.insert(id)),
                     None => return,
                 }
-                assert!(self.has_leader(), "the living members could not agree on {:?}", self.voters);
+                assert!(
+                    self.has_leader(),
+                    "the living members could not agree on {:?}",
+                    self.voters
+                );
             }
             panic!("the votes never settle");
         }
@@ -238,8 +353,14 @@ mod tests {
     fn random_histories_come_to_rest_with_an_odd_number_of_voters() {
         for seed in 0..2_000 {
             let random = &mut SmallRng::seed_from_u64(seed);
-            let (voters, dead) = (set(&[1, 2, 3]), BTreeSet::new());
-            let mut model = Model { members: voters.clone(), voters, dead, fresh: 4 };
+            let voters = set(&[1, 2, 3]);
+            let dead = BTreeSet::new();
+            let mut model = Model {
+                members: voters.clone(),
+                voters,
+                dead,
+                fresh: 4,
+            };
             for _ in 0..random.random_range(1..60) {
                 model.suffer(random);
                 if random.random_bool(0.7) {
@@ -247,14 +368,30 @@ mod tests {
                 }
             }
             model.settle();
-            let spare = model.members.iter().find(|id| !model.voters.contains(id) && !model.dead.contains(id));
+            let spare = model
+                .members
+                .iter()
+                .find(|id| !model.voters.contains(id) && !model.dead.contains(id));
             if model.has_leader() && spare.is_some() {
-                assert!(model.voters.is_disjoint(&model.dead), "seed {seed}: a voter is down while a spare waits");
+                assert!(
+                    model.voters.is_disjoint(&model.dead),
+                    "seed {seed}: a voter is down while a spare waits"
+                );
             }
             model.dead.clear();
             model.settle();
-            assert_eq!(model.voters.len() % 2, 1, "seed {seed}: {:?} of {:?}", model.voters, model.members);
-            assert!(model.voters.len() + 1 >= model.members.len().min(VOTERS_MAX), "seed {seed}: {:?}", model.voters);
+            assert_eq!(
+                model.voters.len() % 2,
+                1,
+                "seed {seed}: {:?} of {:?}",
+                model.voters,
+                model.members
+            );
+            assert!(
+                model.voters.len() + 1 >= model.members.len().min(VOTERS_MAX),
+                "seed {seed}: {:?}",
+                model.voters
+            );
         }
     }
 }

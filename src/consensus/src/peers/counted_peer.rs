@@ -1,5 +1,5 @@
-//! Metrics of calls between members: bytes, failures, durations of heartbeats and snapshots. The calls themselves pass
-//! unchanged.
+//! Metrics of calls between members: bytes, failures, durations of heartbeats and snapshots. The
+//! calls themselves pass unchanged.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -38,15 +38,36 @@ struct Account {
 
 impl Account {
     fn asked(&self, bytes: usize) {
-        add(if self.is_caller { &self.peer.sent_bytes } else { &self.peer.received_bytes }, bytes);
+        add(
+            if self.is_caller {
+                &self.peer.sent_bytes
+            } else {
+                &self.peer.received_bytes
+            },
+            bytes,
+        );
     }
 
     fn answered(&self, bytes: usize) {
-        add(if self.is_caller { &self.peer.received_bytes } else { &self.peer.sent_bytes }, bytes);
+        add(
+            if self.is_caller {
+                &self.peer.received_bytes
+            } else {
+                &self.peer.sent_bytes
+            },
+            bytes,
+        );
     }
 
     fn failed(&self) {
-        add(if self.is_caller { &self.peer.sent_failures } else { &self.peer.received_failures }, 1);
+        add(
+            if self.is_caller {
+                &self.peer.sent_failures
+            } else {
+                &self.peer.received_failures
+            },
+            1,
+        );
     }
 
     /// Counts an answer by its bytes, or a failure.
@@ -58,19 +79,29 @@ impl Account {
     }
 
     fn snapshots(&self) -> &TransferCounters {
-        if self.is_caller { &self.peer.snapshots_sent } else { &self.peer.snapshots_received }
+        if self.is_caller {
+            &self.peer.snapshots_sent
+        } else {
+            &self.peer.snapshots_received
+        }
     }
 }
 
 impl CountedPeer {
     /// Counts calls on a connection to `member`.
     pub(crate) fn calling(inner: Arc<dyn Peer>, member: Arc<PeerCounters>) -> Self {
-        Self { inner, side: Side::Calling(member) }
+        Self {
+            inner,
+            side: Side::Calling(member),
+        }
     }
 
     /// Counts calls that this member serves.
     pub(crate) fn serving(inner: Arc<dyn Peer>, metrics: Metrics, roster: Roster) -> Self {
-        Self { inner, side: Side::Serving { metrics, roster } }
+        Self {
+            inner,
+            side: Side::Serving { metrics, roster },
+        }
     }
 }
 
@@ -78,16 +109,23 @@ impl Side {
     /// The counters of the other member; none for a caller outside the cluster.
     fn account(&self, header: Option<&Header>) -> Option<Account> {
         match self {
-            Self::Calling(peer) => Some(Account { peer: Arc::clone(peer), is_caller: true }),
+            Self::Calling(peer) => Some(Account {
+                peer: Arc::clone(peer),
+                is_caller: true,
+            }),
             Self::Serving { metrics, roster } => {
                 let from = header?.from;
-                roster.has(from).then(|| Account { peer: metrics.peer(from), is_caller: false })
+                roster.has(from).then(|| Account {
+                    peer: metrics.peer(from),
+                    is_caller: false,
+                })
             }
         }
     }
 }
 
-/// The counters of a stream. Only its first frame names the caller, which may become known as a member later.
+/// The counters of a stream. Only its first frame names the caller, which may become known as a
+/// member later.
 #[derive(Default)]
 struct StreamAccount {
     header: OnceLock<Option<Header>>,
@@ -138,7 +176,11 @@ struct SnapshotTransfer {
 impl SnapshotTransfer {
     fn new(account: Account) -> Self {
         account.snapshots().begun();
-        Self { account, begun: Instant::now(), has_ended: AtomicBool::new(false) }
+        Self {
+            account,
+            begun: Instant::now(),
+            has_ended: AtomicBool::new(false),
+        }
     }
 
     /// Ends the transfer. Only the first call counts.
@@ -156,9 +198,18 @@ impl Drop for SnapshotTransfer {
 }
 
 impl Peer for CountedPeer {
-    fn append(&self, requests: Requests<pb::AppendRequest>, idle: Duration) -> Answer<Responses<pb::AppendResponse>> {
+    fn append(
+        &self,
+        requests: Requests<pb::AppendRequest>,
+        idle: Duration,
+    ) -> Answer<Responses<pb::AppendResponse>> {
         let account = Arc::new(StreamAccount::default());
-        let requests = counted(requests, self.side.clone(), |request| request.header.as_ref(), Arc::clone(&account));
+        let requests = counted(
+            requests,
+            self.side.clone(),
+            |request| request.header.as_ref(),
+            Arc::clone(&account),
+        );
         let opening = self.inner.append(requests, idle);
         async move {
             let responses = opening.await?;
@@ -173,7 +224,8 @@ impl Peer for CountedPeer {
     }
 
     fn call(&self, call: PeerCall, timeout: Duration) -> Answer<PeerReply> {
-        let (account, begun) = (self.side.account(call.header()), Instant::now());
+        let account = self.side.account(call.header());
+        let begun = Instant::now();
         let of_heartbeats = match &self.side {
             Side::Calling(peer) if matches!(call, PeerCall::Heartbeat(_)) => Some(Arc::clone(peer)),
             Side::Calling(_) | Side::Serving { .. } => None,
@@ -199,11 +251,21 @@ impl Peer for CountedPeer {
         self.inner.probe(timeout)
     }
 
-    fn snapshot(&self, chunks: Requests<pb::SnapshotChunk>, idle: Duration) -> Answer<pb::SnapshotResponse> {
+    fn snapshot(
+        &self,
+        chunks: Requests<pb::SnapshotChunk>,
+        idle: Duration,
+    ) -> Answer<pb::SnapshotResponse> {
         let account = Arc::new(StreamAccount::default());
         let transfer = Arc::new(OnceLock::<SnapshotTransfer>::new());
-        let chunks = counted(chunks, self.side.clone(), header_of_chunk, Arc::clone(&account));
-        let (counting, begun) = (Arc::clone(&account), Arc::clone(&transfer));
+        let chunks = counted(
+            chunks,
+            self.side.clone(),
+            header_of_chunk,
+            Arc::clone(&account),
+        );
+        let counting = Arc::clone(&account);
+        let begun = Arc::clone(&transfer);
         let chunks = chunks.inspect(move |_| {
             if let Some(account) = counting.found.get() {
                 begun.get_or_init(|| SnapshotTransfer::new(account.clone()));
@@ -224,7 +286,11 @@ impl Peer for CountedPeer {
     }
 
     /// Passes the call without counting it, because it happens before a member takes part.
-    fn fetch(&self, request: pb::FetchRequest, idle: Duration) -> Answer<Responses<pb::SnapshotChunk>> {
+    fn fetch(
+        &self,
+        request: pb::FetchRequest,
+        idle: Duration,
+    ) -> Answer<Responses<pb::SnapshotChunk>> {
         self.inner.fetch(request, idle)
     }
 }

@@ -1,10 +1,10 @@
-//! Conversion between openraft's messages and the frames of `peer.proto`. A frame with missing or invalid fields is
-//! [`Malformed`] and refused as a whole.
+//! Conversion between openraft's messages and the frames of `peer.proto`. A frame with missing or
+//! invalid fields is [`Malformed`] and refused as a whole.
 
 use model::{ClusterId, Level, MemberId, Succession};
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use proto::quoratepb as pb;
 use state::StreamPosition;
@@ -13,7 +13,8 @@ use transport::{CallError, Header};
 use crate::format::{decode_membership, encode_membership};
 use crate::membership::roster::Member;
 use crate::types::{
-    Command, Entry, MemberInfo, Payload, RaftLogId, TypeConfig, Vote, VotingRole, model_log_id, next, raft_log_id,
+    Command, Entry, MemberInfo, Payload, RaftLogId, TypeConfig, Vote, VotingRole, model_log_id,
+    next, raft_log_id,
 };
 
 /// A frame that this version cannot decode.
@@ -32,7 +33,10 @@ pub(crate) fn due<T>(field: Option<T>, name: &'static str) -> Result<T, Malforme
 }
 
 pub(crate) fn log_id(id: RaftLogId) -> pb::LogId {
-    pb::LogId { term: id.leader_id.term, index: id.index }
+    pb::LogId {
+        term: id.leader_id.term,
+        index: id.index,
+    }
 }
 
 pub(crate) fn read_log_id(id: pb::LogId) -> RaftLogId {
@@ -40,32 +44,70 @@ pub(crate) fn read_log_id(id: pb::LogId) -> RaftLogId {
 }
 
 pub(crate) fn position(position: StreamPosition) -> pb::SnapshotPosition {
-    let StreamPosition { last_key, records, checksum, part_bytes } = position;
-    pb::SnapshotPosition { last_key, records, checksum, part_bytes }
+    let StreamPosition {
+        last_key,
+        records,
+        checksum,
+        part_bytes,
+    } = position;
+    pb::SnapshotPosition {
+        last_key,
+        records,
+        checksum,
+        part_bytes,
+    }
 }
 
 /// Accepts any values: a position that does not match the state is detected there.
 pub(crate) fn read_position(position: pb::SnapshotPosition) -> StreamPosition {
-    let pb::SnapshotPosition { last_key, records, checksum, part_bytes } = position;
-    StreamPosition { last_key, records, checksum, part_bytes }
+    let pb::SnapshotPosition {
+        last_key,
+        records,
+        checksum,
+        part_bytes,
+    } = position;
+    StreamPosition {
+        last_key,
+        records,
+        checksum,
+        part_bytes,
+    }
 }
 
 pub(crate) fn vote(vote: &Vote) -> pb::Vote {
-    pb::Vote { term: vote.leader_id().term, node_id: vote.leader_id().voted_for, committed: vote.is_committed() }
+    pb::Vote {
+        term: vote.leader_id().term,
+        node_id: vote.leader_id().voted_for,
+        committed: vote.is_committed(),
+    }
 }
 
 pub(crate) fn read_vote(vote: Option<pb::Vote>) -> Result<Vote, Malformed> {
-    let pb::Vote { term, node_id, committed } = due(vote, "no vote")?;
-    Ok(if committed { Vote::new_committed(term, node_id) } else { Vote::new(term, node_id) })
+    let pb::Vote {
+        term,
+        node_id,
+        committed,
+    } = due(vote, "no vote")?;
+    Ok(if committed {
+        Vote::new_committed(term, node_id)
+    } else {
+        Vote::new(term, node_id)
+    })
 }
 
 fn entry(entry: Entry) -> pb::Entry {
     let (kind, payload) = match entry.payload {
         Payload::Blank => (pb::EntryKind::Blank, bytes::Bytes::new()),
         Payload::Normal(command) => (pb::EntryKind::Command, command.0),
-        Payload::Membership(membership) => (pb::EntryKind::Membership, encode_membership(&membership)),
+        Payload::Membership(membership) => {
+            (pb::EntryKind::Membership, encode_membership(&membership))
+        }
     };
-    pb::Entry { log_id: Some(log_id(entry.log_id)), kind: kind.into(), payload }
+    pb::Entry {
+        log_id: Some(log_id(entry.log_id)),
+        kind: kind.into(),
+        payload,
+    }
 }
 
 fn read_entry(entry: pb::Entry) -> Result<Entry, Malformed> {
@@ -75,15 +117,23 @@ fn read_entry(entry: pb::Entry) -> Result<Entry, Malformed> {
         pb::EntryKind::Blank if entry.payload.is_empty() => Payload::Blank,
         pb::EntryKind::Blank => return Err(Malformed("a blank entry with a payload")),
         // A copy: the frame holds many entries, and one kept entry must not keep them all.
-        pb::EntryKind::Command => Payload::Normal(Command(bytes::Bytes::copy_from_slice(&entry.payload))),
-        pb::EntryKind::Membership => {
-            Payload::Membership(decode_membership(entry.payload).map_err(|_| Malformed("a membership"))?)
+        pb::EntryKind::Command => {
+            Payload::Normal(Command(bytes::Bytes::copy_from_slice(&entry.payload)))
         }
+        pb::EntryKind::Membership => Payload::Membership(
+            decode_membership(entry.payload).map_err(|_| Malformed("a membership"))?,
+        ),
     };
-    Ok(Entry { log_id: read_log_id(due(entry.log_id, "an entry without log id")?), payload })
+    Ok(Entry {
+        log_id: read_log_id(due(entry.log_id, "an entry without log id")?),
+        payload,
+    })
 }
 
-pub(crate) fn append(header: Option<Header>, request: AppendEntriesRequest<TypeConfig>) -> pb::AppendRequest {
+pub(crate) fn append(
+    header: Option<Header>,
+    request: AppendEntriesRequest<TypeConfig>,
+) -> pb::AppendRequest {
     pb::AppendRequest {
         header,
         vote: Some(vote(&request.vote)),
@@ -94,9 +144,15 @@ pub(crate) fn append(header: Option<Header>, request: AppendEntriesRequest<TypeC
 }
 
 /// The entries must be consecutive, which openraft does not check.
-pub(crate) fn read_append(request: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Malformed> {
+pub(crate) fn read_append(
+    request: pb::AppendRequest,
+) -> Result<AppendEntriesRequest<TypeConfig>, Malformed> {
     let prev_log_id = request.prev_log_id.map(read_log_id);
-    let entries = request.entries.into_iter().map(read_entry).collect::<Result<Vec<_>, _>>()?;
+    let entries = request
+        .entries
+        .into_iter()
+        .map(read_entry)
+        .collect::<Result<Vec<_>, _>>()?;
     let mut previous = prev_log_id;
     for entry in &entries {
         if entry.log_id.index != next(previous) || Some(entry.log_id) < previous {
@@ -105,20 +161,31 @@ pub(crate) fn read_append(request: pb::AppendRequest) -> Result<AppendEntriesReq
         previous = Some(entry.log_id);
     }
     let leader_commit = request.leader_commit.map(read_log_id);
-    Ok(AppendEntriesRequest { vote: read_vote(request.vote)?, prev_log_id, entries, leader_commit })
+    Ok(AppendEntriesRequest {
+        vote: read_vote(request.vote)?,
+        prev_log_id,
+        entries,
+        leader_commit,
+    })
 }
 
 pub(crate) fn appended(result: StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Outcome;
     let outcome = match result {
-        Ok(last) => Outcome::Appended(pb::Appended { last_log_id: last.map(log_id) }),
+        Ok(last) => Outcome::Appended(pb::Appended {
+            last_log_id: last.map(log_id),
+        }),
         Err(StreamAppendError::Conflict(at)) => Outcome::Conflict(log_id(at)),
         Err(StreamAppendError::HigherVote(higher)) => Outcome::HigherVote(vote(&higher)),
     };
-    pb::AppendResponse { outcome: Some(outcome) }
+    pb::AppendResponse {
+        outcome: Some(outcome),
+    }
 }
 
-pub(crate) fn read_appended(response: pb::AppendResponse) -> Result<StreamAppendResult<TypeConfig>, Malformed> {
+pub(crate) fn read_appended(
+    response: pb::AppendResponse,
+) -> Result<StreamAppendResult<TypeConfig>, Malformed> {
     use pb::append_response::Outcome;
     Ok(match due(response.outcome, "an append without outcome")? {
         Outcome::Appended(appended) => Ok(appended.last_log_id.map(read_log_id)),
@@ -136,8 +203,13 @@ pub(crate) fn vote_request(header: Header, request: &VoteRequest<TypeConfig>) ->
     }
 }
 
-pub(crate) fn read_vote_request(request: pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, Malformed> {
-    let mut read = VoteRequest::new(read_vote(request.vote)?, request.last_log_id.map(read_log_id));
+pub(crate) fn read_vote_request(
+    request: pb::VoteRequest,
+) -> Result<VoteRequest<TypeConfig>, Malformed> {
+    let mut read = VoteRequest::new(
+        read_vote(request.vote)?,
+        request.last_log_id.map(read_log_id),
+    );
     read.leadership_transfer = request.leadership_transfer;
     Ok(read)
 }
@@ -150,12 +222,21 @@ pub(crate) fn vote_response(response: &VoteResponse<TypeConfig>) -> pb::VoteResp
     }
 }
 
-pub(crate) fn read_vote_response(response: pb::VoteResponse) -> Result<VoteResponse<TypeConfig>, Malformed> {
+pub(crate) fn read_vote_response(
+    response: pb::VoteResponse,
+) -> Result<VoteResponse<TypeConfig>, Malformed> {
     let last = response.last_log_id.map(read_log_id);
-    Ok(VoteResponse::new(read_vote(response.vote)?, last, response.granted))
+    Ok(VoteResponse::new(
+        read_vote(response.vote)?,
+        last,
+        response.granted,
+    ))
 }
 
-pub(crate) fn transfer(header: Header, request: &TransferLeaderRequest<TypeConfig>) -> pb::TransferLeaderRequest {
+pub(crate) fn transfer(
+    header: Header,
+    request: &TransferLeaderRequest<TypeConfig>,
+) -> pb::TransferLeaderRequest {
     pb::TransferLeaderRequest {
         header: Some(header),
         from_leader: Some(vote(request.from_leader())),
@@ -168,19 +249,29 @@ pub(crate) fn read_transfer(
     request: pb::TransferLeaderRequest,
 ) -> Result<TransferLeaderRequest<TypeConfig>, Malformed> {
     let last = request.last_log_id.map(read_log_id);
-    Ok(TransferLeaderRequest::new(read_vote(request.from_leader)?, request.target_id, last))
+    Ok(TransferLeaderRequest::new(
+        read_vote(request.from_leader)?,
+        request.target_id,
+        last,
+    ))
 }
 
-pub(crate) fn transferred(response: &TransferLeaderResponse<TypeConfig>) -> pb::TransferLeaderResponse {
+pub(crate) fn transferred(
+    response: &TransferLeaderResponse<TypeConfig>,
+) -> pb::TransferLeaderResponse {
     use pb::transfer_leader_response::Outcome;
     let outcome = match response {
         Ok(()) => Outcome::Accepted(pb::Accepted {}),
         Err(TransferLeaderError::VoteChanged { actual, .. }) => Outcome::VoteChanged(vote(actual)),
         Err(TransferLeaderError::LogNotFlushed { actual, .. }) => {
-            Outcome::LogBehind(pb::LogBehind { flushed: actual.map(log_id) })
+            Outcome::LogBehind(pb::LogBehind {
+                flushed: actual.map(log_id),
+            })
         }
     };
-    pb::TransferLeaderResponse { outcome: Some(outcome) }
+    pb::TransferLeaderResponse {
+        outcome: Some(outcome),
+    }
 }
 
 pub(crate) fn read_transferred(
@@ -190,9 +281,10 @@ pub(crate) fn read_transferred(
     use pb::transfer_leader_response::Outcome;
     Ok(match due(response.outcome, "a transfer without outcome")? {
         Outcome::Accepted(pb::Accepted {}) => Ok(()),
-        Outcome::VoteChanged(actual) => {
-            Err(TransferLeaderError::VoteChanged { expected: *request.from_leader(), actual: read_vote(Some(actual))? })
-        }
+        Outcome::VoteChanged(actual) => Err(TransferLeaderError::VoteChanged {
+            expected: *request.from_leader(),
+            actual: read_vote(Some(actual))?,
+        }),
         Outcome::LogBehind(behind) => Err(TransferLeaderError::LogNotFlushed {
             expected: request.last_log_id().copied(),
             actual: behind.flushed.map(read_log_id),
@@ -247,6 +339,16 @@ pub(crate) fn succession(succession: &Succession) -> pb::Succession {
 
 pub(crate) fn read_succession(succession: pb::Succession) -> Option<Succession> {
     let last = model_log_id(read_log_id(succession.last_log_id?));
-    let pb::Succession { cluster_id, name, time_ms, .. } = succession;
-    Some(Succession { cluster: ClusterId::new(cluster_id), last, time_ms, name })
+    let pb::Succession {
+        cluster_id,
+        name,
+        time_ms,
+        ..
+    } = succession;
+    Some(Succession {
+        cluster: ClusterId::new(cluster_id),
+        last,
+        time_ms,
+        name,
+    })
 }

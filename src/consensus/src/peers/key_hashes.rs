@@ -1,5 +1,5 @@
-//! Checksums of the keys, by which members check that their data are equal. They are exchanged here and computed by the
-//! crate above.
+//! Checksums of the keys, by which members check that their data are equal. They are exchanged here
+//! and computed by the crate above.
 
 use std::sync::Arc;
 
@@ -22,8 +22,8 @@ pub struct KeysHash {
 
 /// Computes checksums of this member's keys.
 pub trait HashSource: Send + Sync {
-    /// The checksum as of `revision`, once this member has applied it; none if that revision is no longer readable, or
-    /// not applied in time.
+    /// The checksum as of `revision`, once this member has applied it; none if that revision is no
+    /// longer readable, or not applied in time.
     fn hash(&self, revision: Revision, deadline: Instant) -> BoxFuture<'static, Option<KeysHash>>;
 }
 
@@ -34,20 +34,40 @@ impl Handle {
     ///
     /// When called twice.
     pub fn serve_hashes(&self, source: Arc<dyn HashSource>) {
-        assert!(self.hash_source.set(source).is_ok(), "one source of checksums");
+        assert!(
+            self.hash_source.set(source).is_ok(),
+            "one source of checksums"
+        );
     }
 
-    /// Asks `member` for its checksum as of `revision`; none if it has none or did not answer in time.
-    pub async fn hash_of(&self, member: MemberId, revision: Revision, deadline: Instant) -> Option<KeysHash> {
+    /// Asks `member` for its checksum as of `revision`; none if it has none or did not answer in
+    /// time.
+    pub async fn hash_of(
+        &self,
+        member: MemberId,
+        revision: Revision,
+        deadline: Instant,
+    ) -> Option<KeysHash> {
         use pb::hash_keys_response::Outcome;
         let peer = self.peers.to(member.get())?;
         let header = Some(self.peers.header(member.get()));
-        let answer =
-            peer.hash_keys(pb::HashKeysRequest { header, revision: revision.get() }, time_left(deadline)).await;
+        let answer = peer
+            .hash_keys(
+                pb::HashKeysRequest {
+                    header,
+                    revision: revision.get(),
+                },
+                time_left(deadline),
+            )
+            .await;
         match answer.ok()?.outcome? {
-            Outcome::Hash(pb::KeysHash { crc32c, compact_revision }) => {
-                Some(KeysHash { hash: crc32c, compact_revision: Revision::new(compact_revision) })
-            }
+            Outcome::Hash(pb::KeysHash {
+                crc32c,
+                compact_revision,
+            }) => Some(KeysHash {
+                hash: crc32c,
+                compact_revision: Revision::new(compact_revision),
+            }),
             Outcome::None(pb::NoKeysHash {}) => None,
         }
     }

@@ -1,5 +1,5 @@
-//! Metrics of the consensus and of its calls with each other member. No decision depends on these numbers. The bounds
-//! of durations are etcd's.
+//! Metrics of the consensus and of its calls with each other member. No decision depends on these
+//! numbers. The bounds of durations are etcd's.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -110,7 +110,9 @@ impl Metrics {
             flushes: Durations::doubling(Duration::from_millis(1)),
             peers: Mutex::default(),
         };
-        Self { shared: Arc::new(shared) }
+        Self {
+            shared: Arc::new(shared),
+        }
     }
 
     pub(crate) fn applied(&self, took: Duration) {
@@ -128,9 +130,16 @@ impl Metrics {
         self.shared.flushes.observe(took);
     }
 
-    /// The counters of calls with `member`, which has to belong to the cluster, because counters are never removed.
+    /// The counters of calls with `member`, which has to belong to the cluster, because counters
+    /// are never removed.
     pub(crate) fn peer(&self, member: u64) -> Arc<PeerCounters> {
-        Arc::clone(self.shared.peers.lock().entry(member).or_insert_with(|| Arc::new(PeerCounters::new())))
+        Arc::clone(
+            self.shared
+                .peers
+                .lock()
+                .entry(member)
+                .or_insert_with(|| Arc::new(PeerCounters::new())),
+        )
     }
 
     pub(crate) fn read(&self) -> RaftMetrics {
@@ -140,7 +149,10 @@ impl Metrics {
             slow_applies: read(&self.shared.slow_applies),
             promotions: read(&self.shared.promotions),
             flushes: self.shared.flushes.counts(),
-            peers: peers.iter().map(|(member, metrics)| metrics.read(MemberId::new(*member))).collect(),
+            peers: peers
+                .iter()
+                .map(|(member, metrics)| metrics.read(MemberId::new(*member)))
+                .collect(),
         }
     }
 }

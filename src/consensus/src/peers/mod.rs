@@ -52,21 +52,48 @@ struct Connection {
 }
 
 impl Peers {
-    pub(crate) fn new(identity: Owner, roster: Roster, dialer: Arc<dyn Dialer>, metrics: Metrics) -> Self {
-        let (connections, snapshots, log_retention) = (Mutex::default(), AtomicU64::new(0), LogRetention::default());
-        let shared = Shared { identity, roster, dialer, connections, metrics, snapshots, log_retention };
-        Self { shared: Arc::new(shared) }
+    pub(crate) fn new(
+        identity: Owner,
+        roster: Roster,
+        dialer: Arc<dyn Dialer>,
+        metrics: Metrics,
+    ) -> Self {
+        let connections = Mutex::default();
+        let snapshots = AtomicU64::new(0);
+        let log_retention = LogRetention::default();
+        let shared = Shared {
+            identity,
+            roster,
+            dialer,
+            connections,
+            metrics,
+            snapshots,
+            log_retention,
+        };
+        Self {
+            shared: Arc::new(shared),
+        }
     }
 
     /// The connection to a member at these URLs. It replaces an older one to other URLs.
     pub(crate) fn at(&self, member: u64, urls: &[String]) -> Arc<dyn Peer> {
         let mut connections = self.shared.connections.lock();
-        if let Some(connection) = connections.get(&member).filter(|connection| connection.urls == urls) {
+        if let Some(connection) = connections
+            .get(&member)
+            .filter(|connection| connection.urls == urls)
+        {
             return connection.peer.clone();
         }
-        let peer = CountedPeer::calling(self.shared.dialer.dial(urls), self.shared.metrics.peer(member));
+        let peer = CountedPeer::calling(
+            self.shared.dialer.dial(urls),
+            self.shared.metrics.peer(member),
+        );
         let peer: Arc<dyn Peer> = Arc::new(peer);
-        let connection = Connection { urls: urls.to_vec(), peer: peer.clone(), refused: LogThrottle::default() };
+        let connection = Connection {
+            urls: urls.to_vec(),
+            peer: peer.clone(),
+            refused: LogThrottle::default(),
+        };
         connections.insert(member, connection);
         peer
     }
@@ -92,10 +119,21 @@ impl Peers {
         }
     }
 
-    /// Asks a member about reads; `ReadIndexRequest` explains the vote. None if the member does not answer.
-    pub(crate) async fn ask_for_reads(&self, member: u64, vote: Option<Vote>, timeout: Duration) -> Option<Outcome> {
-        let request = ReadIndexRequest { header: Some(self.header(member)), vote: vote.as_ref().map(frames::vote) };
-        let answer = tokio::time::timeout(timeout, self.to(member)?.read_index(request, timeout)).await.ok()?;
+    /// Asks a member about reads; `ReadIndexRequest` explains the vote. None if the member does not
+    /// answer.
+    pub(crate) async fn ask_for_reads(
+        &self,
+        member: u64,
+        vote: Option<Vote>,
+        timeout: Duration,
+    ) -> Option<Outcome> {
+        let request = ReadIndexRequest {
+            header: Some(self.header(member)),
+            vote: vote.as_ref().map(frames::vote),
+        };
+        let answer = tokio::time::timeout(timeout, self.to(member)?.read_index(request, timeout))
+            .await
+            .ok()?;
         self.log_refusal(member, answer).ok()?.outcome
     }
 
@@ -109,8 +147,13 @@ impl Peers {
         &self.shared.log_retention
     }
 
-    /// Logs the refusal of a frequent call to `member`, at most once a minute, and returns the outcome.
-    pub(crate) fn log_refusal<T>(&self, member: u64, outcome: Result<T, CallError>) -> Result<T, CallError> {
+    /// Logs the refusal of a frequent call to `member`, at most once a minute, and returns the
+    /// outcome.
+    pub(crate) fn log_refusal<T>(
+        &self,
+        member: u64,
+        outcome: Result<T, CallError>,
+    ) -> Result<T, CallError> {
         if let Err(CallError::Refused(refusal)) = &outcome {
             self.warn(member, refusal);
         }
@@ -120,7 +163,10 @@ impl Peers {
     fn warn(&self, member: u64, refusal: &Refusal) {
         let urls = {
             let connections = self.shared.connections.lock();
-            connections.get(&member).filter(|connection| connection.refused.is_due()).map(|due| due.urls.join(","))
+            connections
+                .get(&member)
+                .filter(|connection| connection.refused.is_due())
+                .map(|due| due.urls.join(","))
         };
         let Some(urls) = urls else { return };
         let receiver = refusal.receiver.as_ref();
@@ -136,5 +182,7 @@ impl Peers {
 
 /// The time left until a deadline; never zero.
 pub(crate) fn time_left(deadline: Instant) -> Duration {
-    deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1))
+    deadline
+        .saturating_duration_since(Instant::now())
+        .max(Duration::from_millis(1))
 }

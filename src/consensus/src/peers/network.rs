@@ -1,7 +1,8 @@
-//! openraft's network: its calls to other members become frames with a header, sent over the member's connection.
+//! openraft's network: its calls to other members become frames with a header, sent over the
+//! member's connection.
 //!
-//! Replication, heartbeats and snapshots use separate connections to each member, so that they do not delay each other.
-//! The transport decides about the connections.
+//! Replication, heartbeats and snapshots use separate connections to each member, so that they do
+//! not delay each other. The transport decides about the connections.
 
 use std::future::Future;
 use std::io;
@@ -14,10 +15,12 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt, future};
 use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
+use openraft::network::{
+    Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential,
+};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use proto::quoratepb as pb;
 use transport::{CallError, Peer};
@@ -61,16 +64,24 @@ pub(crate) struct Link {
     first: Arc<dyn Peer>,
     target: u64,
     kind: LinkKind,
-    /// For heartbeats: whether the last one was lost, so that the failure is logged once, not ten times a second.
+    /// For heartbeats: whether the last one was lost, so that the failure is logged once, not ten
+    /// times a second.
     is_silent: bool,
 }
 
-type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+type AppendResults<'s> =
+    BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 impl Network {
     fn link(&self, target: u64, info: &MemberInfo, kind: LinkKind) -> Link {
         let first = self.peers.at(target, &info.peer_urls);
-        Link { network: self.clone(), first, target, kind, is_silent: false }
+        Link {
+            network: self.clone(),
+            first,
+            target,
+            kind,
+            is_silent: false,
+        }
     }
 }
 
@@ -89,7 +100,10 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 impl Link {
     /// The member's present connection. openraft opens no new link when a member's address changes.
     fn peer(&self) -> Arc<dyn Peer> {
-        self.network.peers.to(self.target).unwrap_or_else(|| Arc::clone(&self.first))
+        self.network
+            .peers
+            .to(self.target)
+            .unwrap_or_else(|| Arc::clone(&self.first))
     }
 
     /// Logs the refusal of a call.
@@ -97,14 +111,17 @@ impl Link {
         self.network.peers.log_refusal(self.target, outcome)
     }
 
-    /// Opens the replication stream. openraft pauses after a failure by delaying requests, so a stream that cannot be
-    /// opened would be retried endlessly without a pause. The pause is made here.
+    /// Opens the replication stream. openraft pauses after a failure by delaying requests, so a
+    /// stream that cannot be opened would be retried endlessly without a pause. The pause is made
+    /// here.
     async fn replicate<S>(self, input: S) -> Result<AppendResults<'static>, RPCError<TypeConfig>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         let mut header = Some(self.network.peers.header(self.target));
-        let requests = input.map(move |request| frames::append(header.take(), request)).boxed();
+        let requests = input
+            .map(move |request| frames::append(header.take(), request))
+            .boxed();
         let opened = self.peer().append(requests, self.network.idle).await;
         let responses = match self.log_refusal(opened) {
             Ok(responses) => responses,
@@ -117,9 +134,19 @@ impl Link {
             let response = self.log_refusal(response).map_err(rpc_error)?;
             let result = frames::read_appended(response).map_err(unreadable)?;
             // openraft purges no entry that a stream may still send.
-            let matched = result.as_ref().ok().map(|matched| matched.map_or(0, |matched| matched.index));
-            if matched.is_some_and(|matched| self.network.peers.log_retention().is_given_up(self.target, matched)) {
-                return Err(rpc_error(CallError::Interrupted("it takes entries too slowly for the log".to_owned())));
+            let matched = result
+                .as_ref()
+                .ok()
+                .map(|matched| matched.map_or(0, |matched| matched.index));
+            if matched.is_some_and(|matched| {
+                self.network
+                    .peers
+                    .log_retention()
+                    .is_given_up(self.target, matched)
+            }) {
+                return Err(rpc_error(CallError::Interrupted(
+                    "it takes entries too slowly for the log".to_owned(),
+                )));
             }
             Ok(result)
         });
@@ -131,18 +158,30 @@ impl Link {
         let was_silent = std::mem::replace(&mut self.is_silent, error.is_some());
         let member = format_args!("{:x}", self.target).to_string();
         match error {
-            Some(error) if !was_silent => tracing::warn!(member, %error, "a member does not answer heartbeats"),
+            Some(error) if !was_silent => {
+                tracing::warn!(member, %error, "a member does not answer heartbeats")
+            }
             None if was_silent => tracing::info!(member, "a member answers heartbeats again"),
             Some(_) | None => {}
         }
     }
 
     /// The request of a candidate, unless this member must not lead.
-    fn candidacy(&self, rpc: &VoteRequest<TypeConfig>) -> Result<pb::VoteRequest, RPCError<TypeConfig>> {
-        if !self.network.known_commit.may_elect(rpc.last_log_id, rpc.last_log_id) {
+    fn candidacy(
+        &self,
+        rpc: &VoteRequest<TypeConfig>,
+    ) -> Result<pb::VoteRequest, RPCError<TypeConfig>> {
+        if !self
+            .network
+            .known_commit
+            .may_elect(rpc.last_log_id, rpc.last_log_id)
+        {
             return Err(rpc_error(CallError::NotServing));
         }
-        Ok(frames::vote_request(self.network.peers.header(self.target), rpc))
+        Ok(frames::vote_request(
+            self.network.peers.header(self.target),
+            rpc,
+        ))
     }
 }
 
@@ -166,16 +205,21 @@ impl RaftNetworkV2<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         if self.network.heartbeat_pause.load(Ordering::Relaxed) {
-            return Err(rpc_error(CallError::Unreachable("no quorum answers: others may elect a leader".to_owned())));
+            return Err(rpc_error(CallError::Unreachable(
+                "no quorum answers: others may elect a leader".to_owned(),
+            )));
         }
         let request = frames::append(Some(self.network.peers.header(self.target)), rpc);
         let answer = self.peer().heartbeat(request, option.soft_ttl()).await;
         self.note(answer.as_ref().err());
-        let result = frames::read_appended(self.log_refusal(answer).map_err(rpc_error)?).map_err(unreadable)?;
+        let result = frames::read_appended(self.log_refusal(answer).map_err(rpc_error)?)
+            .map_err(unreadable)?;
         Ok(match result {
             Ok(last) => AppendEntriesResponse::PartialSuccess(last),
             Err(openraft::raft::StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(openraft::raft::StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
+            Err(openraft::raft::StreamAppendError::HigherVote(vote)) => {
+                AppendEntriesResponse::HigherVote(vote)
+            }
         })
     }
 
@@ -190,7 +234,12 @@ impl RaftNetworkV2<TypeConfig> for Link {
         match self.kind {
             LinkKind::Replication => {
                 let link = self.clone();
-                async move { link.replicate(input).await.map(|results| -> AppendResults<'s> { results }) }.boxed()
+                async move {
+                    link.replicate(input)
+                        .await
+                        .map(|results| -> AppendResults<'s> { results })
+                }
+                .boxed()
             }
             LinkKind::Heartbeats => stream_append_sequential(self, input, option),
         }
@@ -206,7 +255,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         frames::read_vote_response(self.log_refusal(answer).map_err(rpc_error)?).map_err(unreadable)
     }
 
-    /// Overridden because openraft's default *grants* the vote: a member that reaches no other would elect itself.
+    /// Overridden because openraft's default *grants* the vote: a member that reaches no other
+    /// would elect itself.
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
@@ -258,13 +308,19 @@ impl RaftNetworkV2<TypeConfig> for Link {
 /// openraft retries at once after a network error, and after a pause when a member is unreachable.
 fn rpc_error(error: CallError) -> RPCError<TypeConfig> {
     match error {
-        CallError::Interrupted(_) | CallError::Timeout => RPCError::Network(NetworkError::new(&error)),
-        CallError::Unreachable(_) | CallError::Refused(_) | CallError::NotServing | CallError::Malformed(_) => {
-            RPCError::Unreachable(Unreachable::new(&error))
+        CallError::Interrupted(_) | CallError::Timeout => {
+            RPCError::Network(NetworkError::new(&error))
         }
+        CallError::Unreachable(_)
+        | CallError::Refused(_)
+        | CallError::NotServing
+        | CallError::Malformed(_) => RPCError::Unreachable(Unreachable::new(&error)),
     }
 }
 
 fn unreadable(malformed: Malformed) -> RPCError<TypeConfig> {
-    RPCError::Unreachable(Unreachable::new(&io::Error::new(io::ErrorKind::InvalidData, malformed.0)))
+    RPCError::Unreachable(Unreachable::new(&io::Error::new(
+        io::ErrorKind::InvalidData,
+        malformed.0,
+    )))
 }

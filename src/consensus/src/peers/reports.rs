@@ -1,5 +1,5 @@
-//! Reports on the condition of members, for display. They are exchanged here; the crate above provides most of their
-//! data. No decision depends on them.
+//! Reports on the condition of members, for display. They are exchanged here; the crate above
+//! provides most of their data. No decision depends on them.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use crate::membership::probe::PROBE_TIMEOUT;
 
 /// Provides reports on this member.
 pub trait ReportSource: Send + Sync {
-    /// The report, without the consensus's part: log indexes and silent members. `leads_since_ms` may be that of an
-    /// earlier term.
+    /// The report, without the consensus's part: log indexes and silent members. `leads_since_ms`
+    /// may be that of an earlier term.
     fn report(&self, with_traffic: bool) -> Report;
 }
 
@@ -25,13 +25,20 @@ impl Handle {
     ///
     /// When called twice.
     pub fn serve_reports(&self, source: Arc<dyn ReportSource>) {
-        assert!(self.report_source.set(source).is_ok(), "one source of reports");
+        assert!(
+            self.report_source.set(source).is_ok(),
+            "one source of reports"
+        );
     }
 
     /// The report of this member.
     #[must_use]
     pub fn own_report(&self, with_traffic: bool) -> Report {
-        let report = self.report_source.get().map(|source| source.report(with_traffic)).unwrap_or_default();
+        let report = self
+            .report_source
+            .get()
+            .map(|source| source.report(with_traffic))
+            .unwrap_or_default();
         let status = self.status();
         let leads = status.leader == Some(self.config.member);
         Report {
@@ -46,8 +53,15 @@ impl Handle {
     /// Asks `member` for its report; none if it does not answer within a second.
     pub async fn report_of(&self, member: MemberId, with_traffic: bool) -> Option<Report> {
         let header = Some(self.peers.header(member.get()));
-        let request = ReportRequest { header, with_traffic };
-        self.peers.to(member.get())?.report(request, PROBE_TIMEOUT).await.ok()
+        let request = ReportRequest {
+            header,
+            with_traffic,
+        };
+        self.peers
+            .to(member.get())?
+            .report(request, PROBE_TIMEOUT)
+            .await
+            .ok()
     }
 
     /// The members that do not answer this leader, with the time since each last answer.
@@ -59,7 +73,16 @@ impl Handle {
             let answered = (*data.heartbeat.as_ref()?.get(&id)?)?;
             u64::try_from(answered.elapsed().as_millis()).ok()
         };
-        let silent = self.members().into_iter().map(|member| member.id.get()).filter(|id| !active.contains(id));
-        silent.map(|id| SilentMember { id, silence_ms: silence_ms(id) }).collect()
+        let silent = self
+            .members()
+            .into_iter()
+            .map(|member| member.id.get())
+            .filter(|id| !active.contains(id));
+        silent
+            .map(|id| SilentMember {
+                id,
+                silence_ms: silence_ms(id),
+            })
+            .collect()
     }
 }

@@ -1,5 +1,5 @@
-//! The peer service of this member: it checks the caller, and passes Raft's calls to openraft and the others to the
-//! handle.
+//! The peer service of this member: it checks the caller, and passes Raft's calls to openraft and
+//! the others to the handle.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -54,7 +54,10 @@ impl Service {
     /// Refuses calls that are not for this member, or that this build may not understand.
     pub(crate) fn check(&self, header: Option<Header>) -> Result<Header, CallError> {
         let config = &self.handle.config;
-        let local = Local { cluster_id: config.cluster.get(), member_id: config.member.get() };
+        let local = Local {
+            cluster_id: config.cluster.get(),
+            member_id: config.member.get(),
+        };
         if let Err(refusal) = transport::check(header.as_ref(), local) {
             self.note_former(header);
             return Err(CallError::Refused(refusal));
@@ -67,7 +70,8 @@ impl Service {
         Ok(header)
     }
 
-    /// Reports a refused call from a cluster that this one has succeeded, because that cluster may still run.
+    /// Reports a refused call from a cluster that this one has succeeded, because that cluster may
+    /// still run.
     fn note_former(&self, header: Option<Header>) {
         for succession in self.handle.applied.reader.successions().unwrap_or_default() {
             if header.is_some_and(|header| header.cluster_id == succession.cluster.get()) {
@@ -77,28 +81,45 @@ impl Service {
         }
     }
 
-    /// Refuses a sender at a level that this build does not support. If the level is newer, the cluster has moved on
-    /// without this member, which then stops.
+    /// Refuses a sender at a level that this build does not support. If the level is newer, the
+    /// cluster has moved on without this member, which then stops.
     fn check_level(&self, header: &Header) -> Result<(), CallError> {
         let level = Level::new(header.version);
-        let Err(unsupported) = level.check_cluster() else { return Ok(()) };
+        let Err(unsupported) = level.check_cluster() else {
+            return Ok(());
+        };
         if level > Level::NEWEST {
             self.fault.report(unsupported.into());
         }
         let receiver = Some(self.handle.peers.header(header.from));
-        Err(CallError::Refused(pb::Refusal { reason: Reason::VersionUnsupported.into(), receiver }))
+        Err(CallError::Refused(pb::Refusal {
+            reason: Reason::VersionUnsupported.into(),
+            receiver,
+        }))
     }
 
     fn not_leader(&self) -> pb::NotLeader {
         let status = self.handle.status();
-        pb::NotLeader { leader_id: status.leader.map_or(0, model::MemberId::get), term: status.term.get() }
+        pb::NotLeader {
+            leader_id: status.leader.map_or(0, model::MemberId::get),
+            term: status.term.get(),
+        }
     }
 
     /// Decodes a request for this member's vote. Some are refused before openraft sees them.
-    fn read_vote_request(&self, request: pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, CallError> {
+    fn read_vote_request(
+        &self,
+        request: pb::VoteRequest,
+    ) -> Result<VoteRequest<TypeConfig>, CallError> {
         let request = frames::read_vote_request(request)?;
-        let may_elect = self.known_commit.may_elect(request.last_log_id, self.handle.last_log());
-        if may_elect { Ok(request) } else { Err(CallError::NotServing) }
+        let may_elect = self
+            .known_commit
+            .may_elect(request.last_log_id, self.handle.last_log());
+        if may_elect {
+            Ok(request)
+        } else {
+            Err(CallError::NotServing)
+        }
     }
 
     /// The answer of this member's lease keeper, if the member leads.
@@ -107,47 +128,93 @@ impl Service {
         patience: Duration,
         ask: impl Fn(&dyn LeaseAuthority) -> LeaseAnswer<T>,
     ) -> Result<T, NotLeading> {
-        let authority = self.handle.lease_authority.get().filter(|_| !self.follows()).ok_or(NotLeading)?;
-        timeout(patience, self.handle.ask_as_leader(|| ask(&**authority))).await.unwrap_or(Err(NotLeading))
+        let authority = self
+            .handle
+            .lease_authority
+            .get()
+            .filter(|_| !self.follows())
+            .ok_or(NotLeading)?;
+        timeout(patience, self.handle.ask_as_leader(|| ask(&**authority)))
+            .await
+            .unwrap_or(Err(NotLeading))
     }
 
     fn follows(&self) -> bool {
-        matches!(*self.handle.leadership().borrow(), Leadership::Follower { .. })
+        matches!(
+            *self.handle.leadership().borrow(),
+            Leadership::Follower { .. }
+        )
     }
 
     /// Answers a call of the member `from`, whose header was checked.
-    async fn answer(self, from: u64, call: PeerCall, timeout: Duration) -> Result<PeerReply, CallError> {
+    async fn answer(
+        self,
+        from: u64,
+        call: PeerCall,
+        timeout: Duration,
+    ) -> Result<PeerReply, CallError> {
         Ok(match call {
-            PeerCall::Heartbeat(request) => PeerReply::Heartbeat(self.heartbeat_now(request).await?),
+            PeerCall::Heartbeat(request) => {
+                PeerReply::Heartbeat(self.heartbeat_now(request).await?)
+            }
             PeerCall::Vote(request) => PeerReply::Vote(self.vote(request).await?),
             PeerCall::PreVote(request) => PeerReply::PreVote(self.pre_vote(request).await?),
-            PeerCall::TransferLeader(request) => PeerReply::TransferLeader(self.follow_transfer(request).await?),
-            PeerCall::ReadIndex(request) => PeerReply::ReadIndex(self.read_index(from, request, timeout).await?),
-            PeerCall::Propose(request) => PeerReply::Propose(self.propose_all(request.commands, timeout).await),
-            PeerCall::RenewLeases(request) => PeerReply::RenewLeases(self.renew_leases(request, timeout).await),
-            PeerCall::LeaseLife(request) => PeerReply::LeaseLife(self.lease_life(request, timeout).await),
-            PeerCall::ChangeMembers(request) => PeerReply::ChangeMembers(match read_change(request)? {
-                MemberRequest::Change(change) => self.change_members_now(change, timeout).await,
-                MemberRequest::Admission(applicant) => self.admit_now(applicant, timeout).await,
-            }),
-            PeerCall::HashKeys(request) => PeerReply::HashKeys(self.hash_keys(request, timeout).await),
-            PeerCall::Report(request) => PeerReply::Report(self.handle.own_report(request.with_traffic)),
-            PeerCall::SnapshotProgress(request) => PeerReply::SnapshotProgress(self.say_progress(request).await?),
+            PeerCall::TransferLeader(request) => {
+                PeerReply::TransferLeader(self.follow_transfer(request).await?)
+            }
+            PeerCall::ReadIndex(request) => {
+                PeerReply::ReadIndex(self.read_index(from, request, timeout).await?)
+            }
+            PeerCall::Propose(request) => {
+                PeerReply::Propose(self.propose_all(request.commands, timeout).await)
+            }
+            PeerCall::RenewLeases(request) => {
+                PeerReply::RenewLeases(self.renew_leases(request, timeout).await)
+            }
+            PeerCall::LeaseLife(request) => {
+                PeerReply::LeaseLife(self.lease_life(request, timeout).await)
+            }
+            PeerCall::ChangeMembers(request) => {
+                PeerReply::ChangeMembers(match read_change(request)? {
+                    MemberRequest::Change(change) => self.change_members_now(change, timeout).await,
+                    MemberRequest::Admission(applicant) => self.admit_now(applicant, timeout).await,
+                })
+            }
+            PeerCall::HashKeys(request) => {
+                PeerReply::HashKeys(self.hash_keys(request, timeout).await)
+            }
+            PeerCall::Report(request) => {
+                PeerReply::Report(self.handle.own_report(request.with_traffic))
+            }
+            PeerCall::SnapshotProgress(request) => {
+                PeerReply::SnapshotProgress(self.say_progress(request).await?)
+            }
         })
     }
 
     async fn vote(self, request: pb::VoteRequest) -> Result<pb::VoteResponse, CallError> {
         let request = self.read_vote_request(request)?;
-        let response = self.handle.raft.vote(request).await.map_err(|_stopped| CallError::NotServing)?;
+        let response = self
+            .handle
+            .raft
+            .vote(request)
+            .await
+            .map_err(|_stopped| CallError::NotServing)?;
         Ok(frames::vote_response(&response))
     }
 
     async fn pre_vote(self, request: pb::VoteRequest) -> Result<pb::VoteResponse, CallError> {
         let request = self.read_vote_request(request)?;
-        let response = self.handle.raft.pre_vote(request).await.map_err(|_stopped| CallError::NotServing)?;
+        let response = self
+            .handle
+            .raft
+            .pre_vote(request)
+            .await
+            .map_err(|_stopped| CallError::NotServing)?;
         #[cfg(feature = "seeded-bugs")]
         let response = openraft::raft::VoteResponse {
-            vote_granted: response.vote_granted || model::seeded_bug("pre-vote that is always granted"),
+            vote_granted: response.vote_granted
+                || model::seeded_bug("pre-vote that is always granted"),
             ..response
         };
         Ok(frames::vote_response(&response))
@@ -159,7 +226,9 @@ impl Service {
     ) -> Result<pb::TransferLeaderResponse, CallError> {
         let request = frames::read_transfer(request)?;
         let response = self.handle.raft.handle_transfer_leader(request).await;
-        Ok(frames::transferred(&response.map_err(|_stopped| CallError::NotServing)?))
+        Ok(frames::transferred(
+            &response.map_err(|_stopped| CallError::NotServing)?,
+        ))
     }
 
     async fn read_index(
@@ -172,27 +241,45 @@ impl Service {
         let index = match request.vote {
             Some(vote) if !self.follows() => {
                 let vote = frames::read_vote(Some(vote))?;
-                self.handle.index_for(from, vote, Instant::now() + timeout).await
+                self.handle
+                    .index_for(from, vote, Instant::now() + timeout)
+                    .await
             }
             Some(_) | None => None,
         };
         let outcome = match index {
             // Readers compare only indexes, because a committed index has only one term.
-            Some(index) => Outcome::ReadLogId(pb::LogId { term: self.handle.term().get(), index }),
+            Some(index) => Outcome::ReadLogId(pb::LogId {
+                term: self.handle.term().get(),
+                index,
+            }),
             None => {
-                let vote = vote_of(&self.handle.raft).await.ok_or(CallError::NotServing)?;
+                let vote = vote_of(&self.handle.raft)
+                    .await
+                    .ok_or(CallError::NotServing)?;
                 Outcome::Vote(frames::vote(&vote))
             }
         };
-        Ok(pb::ReadIndexResponse { outcome: Some(outcome) })
+        Ok(pb::ReadIndexResponse {
+            outcome: Some(outcome),
+        })
     }
 
-    async fn renew_leases(self, request: pb::RenewLeasesRequest, timeout: Duration) -> pb::RenewLeasesResponse {
+    async fn renew_leases(
+        self,
+        request: pb::RenewLeasesRequest,
+        timeout: Duration,
+    ) -> pb::RenewLeasesResponse {
         use pb::renew_leases_response::Outcome;
         let mut checked_at = request.checked_at.into_iter().map(LogIndex::new);
-        let leases = request.ids.into_iter().map(|id| (LeaseId::new(id), checked_at.next())).collect();
+        let leases = request
+            .ids
+            .into_iter()
+            .map(|id| (LeaseId::new(id), checked_at.next()))
+            .collect();
         let renew = |authority: &dyn LeaseAuthority| {
-            // The sender has not applied `auth enable` yet. It asks again, and refuses its client after it has caught up.
+            // The sender has not applied `auth enable` yet. It asks again, and refuses its client
+            // after it has caught up.
             if !request.is_checked && self.handle.applied.reader.is_auth_enabled() {
                 return future::ready(Err(NotLeading)).boxed();
             }
@@ -200,54 +287,95 @@ impl Service {
         };
         let outcome = match self.ask_authority(timeout, renew).await {
             Ok(ttls) => {
-                let ttls = ttls.into_iter().map(|ttl| ttl.map_or(ASK_AGAIN, Option::unwrap_or_default)).collect();
+                let ttls = ttls
+                    .into_iter()
+                    .map(|ttl| ttl.map_or(ASK_AGAIN, Option::unwrap_or_default))
+                    .collect();
                 Outcome::Renewed(pb::RenewedLeases { ttls })
             }
             Err(NotLeading) => Outcome::NotLeader(self.not_leader()),
         };
-        pb::RenewLeasesResponse { outcome: Some(outcome) }
+        pb::RenewLeasesResponse {
+            outcome: Some(outcome),
+        }
     }
 
-    async fn lease_life(self, request: pb::LeaseLifeRequest, timeout: Duration) -> pb::LeaseLifeResponse {
+    async fn lease_life(
+        self,
+        request: pb::LeaseLifeRequest,
+        timeout: Duration,
+    ) -> pb::LeaseLifeResponse {
         use pb::lease_life_response::Outcome;
         let ids: Vec<LeaseId> = request.ids.into_iter().map(LeaseId::new).collect();
         let checked_at = request.checked_at.map(LogIndex::new);
-        let outcome = match self.ask_authority(timeout, |authority| authority.lives(ids.clone(), checked_at)).await {
+        let outcome = match self
+            .ask_authority(timeout, |authority| {
+                authority.lives(ids.clone(), checked_at)
+            })
+            .await
+        {
             Ok(lives) => {
                 let lives = lives.into_iter().map(Option::unwrap_or_default).collect();
                 Outcome::Lives(pb::LeaseLives { lives })
             }
             Err(NotLeading) => Outcome::NotLeader(self.not_leader()),
         };
-        pb::LeaseLifeResponse { outcome: Some(outcome) }
+        pb::LeaseLifeResponse {
+            outcome: Some(outcome),
+        }
     }
 
-    async fn hash_keys(self, request: pb::HashKeysRequest, timeout: Duration) -> pb::HashKeysResponse {
+    async fn hash_keys(
+        self,
+        request: pb::HashKeysRequest,
+        timeout: Duration,
+    ) -> pb::HashKeysResponse {
         use pb::hash_keys_response::Outcome;
         let hash = match self.handle.hash_source.get() {
-            Some(source) => source.hash(Revision::new(request.revision), Instant::now() + timeout).await,
+            Some(source) => {
+                source
+                    .hash(Revision::new(request.revision), Instant::now() + timeout)
+                    .await
+            }
             None => None,
         };
         let outcome = match hash {
-            Some(KeysHash { hash, compact_revision }) => {
-                Outcome::Hash(pb::KeysHash { crc32c: hash, compact_revision: compact_revision.get() })
-            }
+            Some(KeysHash {
+                hash,
+                compact_revision,
+            }) => Outcome::Hash(pb::KeysHash {
+                crc32c: hash,
+                compact_revision: compact_revision.get(),
+            }),
             None => Outcome::None(pb::NoKeysHash {}),
         };
-        pb::HashKeysResponse { outcome: Some(outcome) }
+        pb::HashKeysResponse {
+            outcome: Some(outcome),
+        }
     }
 
     /// The whole applied state, for a member that has lost its own.
-    async fn give_state(self, request: pb::FetchRequest) -> Result<Responses<pb::SnapshotChunk>, CallError> {
+    async fn give_state(
+        self,
+        request: pb::FetchRequest,
+    ) -> Result<Responses<pb::SnapshotChunk>, CallError> {
         let from = self.check(request.header)?.from;
         tracing::info!(to = format_args!("{from:x}"), "a member fetches the state");
-        machine::flush(&self.handle.raft).await.map_err(|_stopped| CallError::NotServing)?;
-        let snapshot = self.handle.raft.get_snapshot().await.map_err(|_stopped| CallError::NotServing)?;
+        machine::flush(&self.handle.raft)
+            .await
+            .map_err(|_stopped| CallError::NotServing)?;
+        let snapshot = self
+            .handle
+            .raft
+            .get_snapshot()
+            .await
+            .map_err(|_stopped| CallError::NotServing)?;
         let snapshot = snapshot.ok_or(CallError::NotServing)?;
         let header = self.handle.peers.header(from);
         let log_retention = self.handle.peers.log_retention().clone();
         let frames = SnapshotSender::new(header, snapshot).frames(None, &log_retention);
-        let sent = stream::once(async move { log_retention.arrived(from) }).filter_map(|()| future::ready(None));
+        let sent = stream::once(async move { log_retention.arrived(from) })
+            .filter_map(|()| future::ready(None));
         Ok(frames.map(Ok).chain(sent).boxed())
     }
 
@@ -255,17 +383,32 @@ impl Service {
         self,
         mut requests: Requests<pb::AppendRequest>,
     ) -> Result<Responses<pb::AppendResponse>, CallError> {
-        let first = requests.next().await.ok_or(Malformed("a stream without a request"))?;
+        let first = requests
+            .next()
+            .await
+            .ok_or(Malformed("a stream without a request"))?;
         self.check(first.header)?;
-        // A malformed request ends the stream of requests, and then that of responses with the reason.
+        // A malformed request ends the stream of requests, and then that of responses with the
+        // reason.
         let unreadable = Arc::new(Mutex::new(None));
-        let (noted, known_commit) = (unreadable.clone(), self.known_commit.clone());
+        let noted = unreadable.clone();
+        let known_commit = self.known_commit.clone();
         let requests = stream::iter([first])
             .chain(requests)
             .map(frames::read_append)
-            .inspect(move |request| request.iter().for_each(|request| known_commit.told(request)))
-            .map(move |request| request.map_err(|malformed| *noted.lock() = Some(CallError::from(malformed))).ok());
-        let requests = requests.take_while(|request| future::ready(request.is_some())).filter_map(future::ready);
+            .inspect(move |request| {
+                request
+                    .iter()
+                    .for_each(|request| known_commit.told(request))
+            })
+            .map(move |request| {
+                request
+                    .map_err(|malformed| *noted.lock() = Some(CallError::from(malformed)))
+                    .ok()
+            });
+        let requests = requests
+            .take_while(|request| future::ready(request.is_some()))
+            .filter_map(future::ready);
         let results = self.handle.raft.stream_append(requests);
         let last_heartbeat = self.handle.leader_lease.last_heartbeat.clone();
         let responses = results.map(move |result| {
@@ -275,23 +418,39 @@ impl Service {
             }
             Ok(frames::appended(result))
         });
-        let end = stream::once(async move { unreadable.lock().take() }).filter_map(future::ready).map(Err);
+        let end = stream::once(async move { unreadable.lock().take() })
+            .filter_map(future::ready)
+            .map(Err);
         Ok(responses.chain(end).boxed())
     }
 
-    async fn heartbeat_now(self, request: pb::AppendRequest) -> Result<pb::AppendResponse, CallError> {
+    async fn heartbeat_now(
+        self,
+        request: pb::AppendRequest,
+    ) -> Result<pb::AppendResponse, CallError> {
         let request = frames::read_append(request)?;
         self.known_commit.told(&request);
         let previous = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-        let response = self.handle.raft.append_entries(request).await.map_err(|_stopped| CallError::NotServing)?;
+        let last = request
+            .entries
+            .last()
+            .map(|entry| entry.log_id)
+            .or(previous);
+        let response = self
+            .handle
+            .raft
+            .append_entries(request)
+            .await
+            .map_err(|_stopped| CallError::NotServing)?;
         let result = match response {
             AppendEntriesResponse::Success => Ok(last),
             AppendEntriesResponse::PartialSuccess(matching) => Ok(matching),
-            // A heartbeat contains the log position that this member has acknowledged to that very leader.
+            // A heartbeat contains the log position that this member has acknowledged to that very
+            // leader.
             AppendEntriesResponse::Conflict => {
                 let acknowledged = frames::due(previous, "a conflict before the first entry")?;
-                self.fault.report(Error::LostLog(model_log_id(acknowledged)));
+                self.fault
+                    .report(Error::LostLog(model_log_id(acknowledged)));
                 return Err(CallError::NotServing);
             }
             AppendEntriesResponse::HigherVote(higher) => Err(StreamAppendError::HigherVote(higher)),
@@ -306,9 +465,13 @@ impl Service {
     async fn propose_all(self, commands: Vec<Bytes>, timeout: Duration) -> pb::ProposeResponse {
         if self.follows() {
             let refused = |_| Err(crate::ProposeError::NoLeader);
-            let outcomes =
-                commands.into_iter().map(refused).map(|result| forward::outcome(result, || self.not_leader()));
-            return pb::ProposeResponse { outcomes: outcomes.collect() };
+            let outcomes = commands
+                .into_iter()
+                .map(refused)
+                .map(|result| forward::outcome(result, || self.not_leader()));
+            return pb::ProposeResponse {
+                outcomes: outcomes.collect(),
+            };
         }
         let deadline = Instant::now() + timeout;
         let mut submitted = Vec::with_capacity(commands.len());
@@ -335,33 +498,51 @@ impl Service {
         pb::ProposeResponse { outcomes }
     }
 
-    async fn change_members_now(self, change: MemberChange, timeout: Duration) -> pb::ChangeMembersResponse {
+    async fn change_members_now(
+        self,
+        change: MemberChange,
+        timeout: Duration,
+    ) -> pb::ChangeMembersResponse {
         use pb::change_members_response::Outcome;
         let changed = if self.follows() {
             Err(MembersError::NoLeader)
         } else {
-            self.handle.change_members_here(&change, Instant::now() + timeout).await
+            self.handle
+                .change_members_here(&change, Instant::now() + timeout)
+                .await
         };
         let outcome = match changed {
-            Ok(members) => Outcome::Members(pb::Members { members: members.iter().map(frames::member).collect() }),
+            Ok(members) => Outcome::Members(pb::Members {
+                members: members.iter().map(frames::member).collect(),
+            }),
             Err(error) => match members::refusal(error) {
                 Some(refusal) => Outcome::Refused(refusal),
                 None => Outcome::NotLeader(self.not_leader()),
             },
         };
-        pb::ChangeMembersResponse { outcome: Some(outcome) }
+        pb::ChangeMembersResponse {
+            outcome: Some(outcome),
+        }
     }
 
     async fn admit_now(self, applicant: Applicant, timeout: Duration) -> pb::ChangeMembersResponse {
         use pb::change_members_response::Outcome;
-        let outcome = match self.handle.admit_member(applicant, Instant::now() + timeout).await {
-            Ok(members) => Outcome::Members(pb::Members { members: members.iter().map(frames::member).collect() }),
+        let outcome = match self
+            .handle
+            .admit_member(applicant, Instant::now() + timeout)
+            .await
+        {
+            Ok(members) => Outcome::Members(pb::Members {
+                members: members.iter().map(frames::member).collect(),
+            }),
             Err(NotAdmitted::Place(id)) => Outcome::Place(id.get()),
             Err(NotAdmitted::Refused(reason)) => Outcome::NotAdmitted(reason),
             // The applicant asks again in any case.
             Err(NotAdmitted::Members(_)) => Outcome::NotLeader(self.not_leader()),
         };
-        pb::ChangeMembersResponse { outcome: Some(outcome) }
+        pb::ChangeMembersResponse {
+            outcome: Some(outcome),
+        }
     }
 }
 
@@ -370,7 +551,11 @@ fn read_change(request: pb::ChangeMembersRequest) -> Result<MemberRequest, Malfo
 }
 
 impl Peer for Service {
-    fn append(&self, requests: Requests<pb::AppendRequest>, _idle: Duration) -> Answer<Responses<pb::AppendResponse>> {
+    fn append(
+        &self,
+        requests: Requests<pb::AppendRequest>,
+        _idle: Duration,
+    ) -> Answer<Responses<pb::AppendResponse>> {
         self.clone().open_append(requests).boxed()
     }
 
@@ -381,14 +566,19 @@ impl Peer for Service {
         }
     }
 
-    /// Returns the newest committed membership. Founders have theirs before they can commit it. A member that stops
-    /// does not answer.
+    /// Returns the newest committed membership. Founders have theirs before they can commit it. A
+    /// member that stops does not answer.
     fn probe(&self, _timeout: Duration) -> Answer<pb::ProbeResponse> {
         if self.handle.is_stopping.load(Ordering::Relaxed) {
             return future::ready(Err(CallError::NotServing)).boxed();
         }
-        let (committed, newest) = (self.handle.applied.roster.newest(), self.handle.effective_membership());
-        let known = if committed.log_id().is_some() { &committed } else { &*newest };
+        let committed = self.handle.applied.roster.newest();
+        let newest = self.handle.effective_membership();
+        let known = if committed.log_id().is_some() {
+            &committed
+        } else {
+            &*newest
+        };
         let successions = self.handle.applied.reader.successions().unwrap_or_default();
         let response = pb::ProbeResponse {
             cluster_id: self.handle.config.cluster.get(),
@@ -403,14 +593,27 @@ impl Peer for Service {
         future::ready(Ok(response)).boxed()
     }
 
-    fn snapshot(&self, chunks: Requests<pb::SnapshotChunk>, _idle: Duration) -> Answer<pb::SnapshotResponse> {
+    fn snapshot(
+        &self,
+        chunks: Requests<pb::SnapshotChunk>,
+        _idle: Duration,
+    ) -> Answer<pb::SnapshotResponse> {
         let service = self.clone();
-        // In a task of its own: a broken connection drops the call, but the received part is to be kept.
-        async move { crate::runtime::spawn(service.receive_snapshot(chunks)).await.unwrap_or(Err(CallError::NotServing)) }
-            .boxed()
+        // In a task of its own: a broken connection drops the call, but the received part is to be
+        // kept.
+        async move {
+            crate::runtime::spawn(service.receive_snapshot(chunks))
+                .await
+                .unwrap_or(Err(CallError::NotServing))
+        }
+        .boxed()
     }
 
-    fn fetch(&self, request: pb::FetchRequest, _idle: Duration) -> Answer<Responses<pb::SnapshotChunk>> {
+    fn fetch(
+        &self,
+        request: pb::FetchRequest,
+        _idle: Duration,
+    ) -> Answer<Responses<pb::SnapshotChunk>> {
         self.clone().give_state(request).boxed()
     }
 }

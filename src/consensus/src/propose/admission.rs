@@ -1,13 +1,15 @@
-//! Limit on the proposals in progress. Beyond it a proposal is refused at once, as in etcd, instead of waiting in
-//! memory.
+//! Limit on the proposals in progress. Beyond it a proposal is refused at once, as in etcd, instead
+//! of waiting in memory.
 //!
-//! Proposals that release something have a reserve beyond the limit. If they were refused, other clients would wait for
-//! unused locks, and an overload would turn into claims of lost sessions that stay.
+//! Proposals that release something have a reserve beyond the limit. If they were refused, other
+//! clients would wait for unused locks, and an overload would turn into claims of lost sessions
+//! that stay.
 //!
-//! A client can fill this reserve too. So the entries that keepalives and logins wait for have a second reserve.
+//! A client can fill this reserve too. So the entries that keepalives and logins wait for have a
+//! second reserve.
 //!
-//! A proposal counts from its admission until its entry was applied or discarded, even if its client has given up: the
-//! entry is still in the pipeline.
+//! A proposal counts from its admission until its entry was applied or discarded, even if its
+//! client has given up: the entry is still in the pipeline.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -83,22 +85,31 @@ impl Admission {
         })
     }
 
-    /// Returns a place for a proposal of `bytes` bytes. One always fits if no other is in progress: the crate `api` has
-    /// limited its size.
+    /// Returns a place for a proposal of `bytes` bytes. One always fits if no other is in progress:
+    /// the crate `api` has limited its size.
     ///
     /// # Errors
     ///
     /// [`ProposeError::TooManyRequests`], or [`ProposeError::Stopped`] once closed.
-    pub(crate) fn admit(self: &Arc<Self>, bytes: usize, kind: ProposalKind) -> Result<Admitted, ProposeError> {
+    pub(crate) fn admit(
+        self: &Arc<Self>,
+        bytes: usize,
+        kind: ProposalKind,
+    ) -> Result<Admitted, ProposeError> {
         let count = self.count.fetch_add(1, Ordering::SeqCst);
         let held = self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        let admitted = Admitted { admission: self.clone(), bytes };
-        // Checked after taking the place: either `drained` waits for this place, or this check sees that the admission
-        // is closed.
+        let admitted = Admitted {
+            admission: self.clone(),
+            bytes,
+        };
+        // Checked after taking the place: either `drained` waits for this place, or this check sees
+        // that the admission is closed.
         if self.is_closed.load(Ordering::SeqCst) {
             return Err(ProposeError::Stopped);
         }
-        if count > 0 && (count >= kind.share(self.count_max) || held + bytes > kind.share(self.bytes_max)) {
+        if count > 0
+            && (count >= kind.share(self.count_max) || held + bytes > kind.share(self.bytes_max))
+        {
             return Err(ProposeError::TooManyRequests);
         }
         Ok(admitted)
@@ -121,7 +132,9 @@ impl Drop for Admitted {
     fn drop(&mut self) {
         let admission = &*self.admission;
         admission.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-        if admission.count.fetch_sub(1, Ordering::SeqCst) == 1 && admission.is_closed.load(Ordering::SeqCst) {
+        if admission.count.fetch_sub(1, Ordering::SeqCst) == 1
+            && admission.is_closed.load(Ordering::SeqCst)
+        {
             admission.emptied.notify_waiters();
         }
     }
@@ -136,9 +149,15 @@ mod tests {
         let admission = Admission::new(2, 1_000);
         let first = admission.admit(1, ProposalKind::Ordinary).unwrap();
         let _second = admission.admit(1, ProposalKind::Ordinary).unwrap();
-        assert_eq!(admission.admit(1, ProposalKind::Ordinary).unwrap_err(), ProposeError::TooManyRequests);
+        assert_eq!(
+            admission.admit(1, ProposalKind::Ordinary).unwrap_err(),
+            ProposeError::TooManyRequests
+        );
         drop(first);
-        assert!(admission.admit(1, ProposalKind::Ordinary).is_ok(), "a refusal must not keep what it reserved");
+        assert!(
+            admission.admit(1, ProposalKind::Ordinary).is_ok(),
+            "a refusal must not keep what it reserved"
+        );
     }
 
     #[test]
@@ -155,16 +174,30 @@ mod tests {
     #[test]
     fn releases_have_a_reserve_with_a_limit_of_its_own() {
         let admission = Admission::new(5, 1_000);
-        let fill =
-            |kind: ProposalKind| -> Vec<Admitted> { (0..20).map_while(|_| admission.admit(10, kind).ok()).collect() };
+        let fill = |kind: ProposalKind| -> Vec<Admitted> {
+            (0..20)
+                .map_while(|_| admission.admit(10, kind).ok())
+                .collect()
+        };
         let ordinary = fill(ProposalKind::Ordinary);
         assert_eq!(ordinary.len(), 5);
         let giving_back = fill(ProposalKind::Release);
         assert_eq!(giving_back.len(), 2, "a fifth of five, and one");
-        assert_eq!(fill(ProposalKind::Vital).len(), 2, "keepalives and logins have a second reserve");
-        assert_eq!(admission.admit(10, ProposalKind::Ordinary).unwrap_err(), ProposeError::TooManyRequests);
+        assert_eq!(
+            fill(ProposalKind::Vital).len(),
+            2,
+            "keepalives and logins have a second reserve"
+        );
+        assert_eq!(
+            admission.admit(10, ProposalKind::Ordinary).unwrap_err(),
+            ProposeError::TooManyRequests
+        );
         drop(ordinary);
-        assert_eq!(fill(ProposalKind::Ordinary).len(), 3, "releases occupy ordinary places too");
+        assert_eq!(
+            fill(ProposalKind::Ordinary).len(),
+            3,
+            "releases occupy ordinary places too"
+        );
     }
 
     #[test]
@@ -179,12 +212,15 @@ mod tests {
     #[tokio::test]
     async fn draining_waits_for_every_place_and_admits_none() {
         let admission = Admission::new(10, 100);
-        let (first, second) =
-            (admission.admit(1, ProposalKind::Ordinary).unwrap(), admission.admit(1, ProposalKind::Ordinary).unwrap());
+        let first = admission.admit(1, ProposalKind::Ordinary).unwrap();
+        let second = admission.admit(1, ProposalKind::Ordinary).unwrap();
         let draining = admission.drained();
         tokio::pin!(draining);
         assert!(futures::poll!(&mut draining).is_pending());
-        assert_eq!(admission.admit(1, ProposalKind::Ordinary).unwrap_err(), ProposeError::Stopped);
+        assert_eq!(
+            admission.admit(1, ProposalKind::Ordinary).unwrap_err(),
+            ProposeError::Stopped
+        );
         drop(first);
         assert!(futures::poll!(&mut draining).is_pending());
         drop(second);

@@ -1,22 +1,29 @@
-//! Drains a queue in batches. It yields first, so that tasks that are ready to run can add to the batch.
+//! Drains a queue in batches. It yields first, so that tasks that are ready to run can add to the
+//! batch.
 //!
-//! tokio runs a task that another one woke before tasks that have waited longer. So the reader of a queue would run as
-//! soon as one item is in it, and a hundred requests that arrived together would become a hundred batches. Each batch
-//! costs a turn of the consensus, a sync of the log and a message to every peer. `bench/README.md` has measurements.
+//! tokio runs a task that another one woke before tasks that have waited longer. So the reader of a
+//! queue would run as soon as one item is in it, and a hundred requests that arrived together would
+//! become a hundred batches. Each batch costs a turn of the consensus, a sync of the log and a
+//! message to every peer. `bench/README.md` has measurements.
 
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
 
-/// Number of yields: the first runs the tasks of connections, which wake those of their requests; the second runs
-/// these.
+/// Number of yields: the first runs the tasks of connections, which wake those of their requests;
+/// the second runs these.
 const TURNS: usize = 2;
 
-/// Waits for an item, then takes up to `most` into `batch`. Returns false when all senders are gone.
+/// Waits for an item, then takes up to `most` into `batch`. Returns false when all senders are
+/// gone.
 ///
 /// # Cancel safety
 ///
 /// No item is lost when the future is dropped: those taken are in `batch`.
-pub(crate) async fn drain<T>(queue: &mut mpsc::Receiver<T>, batch: &mut Vec<T>, most: usize) -> bool {
+pub(crate) async fn drain<T>(
+    queue: &mut mpsc::Receiver<T>,
+    batch: &mut Vec<T>,
+    most: usize,
+) -> bool {
     if queue.recv_many(batch, most).await == 0 {
         return false;
     }
@@ -52,7 +59,10 @@ mod tests {
         batch.clear();
         assert!(drain(&mut queue, &mut batch, 10).await);
         assert_eq!(batch, (10..16).collect::<Vec<_>>());
-        assert!(!drain(&mut queue, &mut batch, 10).await, "all senders are gone");
+        assert!(
+            !drain(&mut queue, &mut batch, 10).await,
+            "all senders are gone"
+        );
     }
 
     async fn add(sender: mpsc::Sender<u32>, n: u32) {

@@ -1,5 +1,5 @@
-//! Proposals of a follower, sent to its leader. Those that queue during a call share the next one, so that a busy
-//! follower costs the leader few calls.
+//! Proposals of a follower, sent to its leader. Those that queue during a call share the next one,
+//! so that a busy follower costs the leader few calls.
 
 use std::time::Duration;
 
@@ -27,8 +27,8 @@ const BATCH_MAX: usize = 512;
 /// Maximum size of the proposals in one call in bytes; a single one may be larger.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// Maximum number of concurrent calls. Few, so that proposals gather meanwhile; more than one, so that a slow commit
-/// does not stop the rest.
+/// Maximum number of concurrent calls. Few, so that proposals gather meanwhile; more than one, so
+/// that a slow commit does not stop the rest.
 const CALLS_MAX: usize = 4;
 
 /// Remaining time for the answers of a former leader.
@@ -66,7 +66,8 @@ impl ForwardTask {
     /// Runs until it is dropped; the outcomes of proposals in progress are then unknown.
     pub(crate) async fn run(mut self) {
         let mut calls: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
-        // Calls to a former leader, which may be paused or cut off. The next leader does not wait for them.
+        // Calls to a former leader, which may be paused or cut off. The next leader does not wait
+        // for them.
         let mut former = FuturesUnordered::new();
         let mut queue = Vec::new();
         loop {
@@ -84,7 +85,8 @@ impl ForwardTask {
                 more = drain(&mut self.inbox, &mut queue, BATCH_MAX), if queue.is_empty() => if !more { break },
             }
         }
-        // All handles are gone, so there is nothing to do, but the task must not end before the others.
+        // All handles are gone, so there is nothing to do, but the task must not end before the
+        // others.
         std::future::pending().await
     }
 
@@ -96,7 +98,10 @@ impl ForwardTask {
             return Box::pin(std::future::ready(()));
         };
         let header = Some(self.peers.header(leader));
-        let commands = batch.iter().map(|forward| forward.payload.clone()).collect();
+        let commands = batch
+            .iter()
+            .map(|forward| forward.payload.clone())
+            .collect();
         let timeout = time_left(deadline);
         let answer = peer.propose(ProposeRequest { header, commands }, timeout);
         Box::pin(async move {
@@ -114,7 +119,8 @@ fn take_batch(queue: &mut Vec<Forward>) -> Vec<Forward> {
     let mut bytes = 0;
     let fits = |forward: &&Forward| {
         bytes += forward.payload.len();
-        Some(forward.leader) == leader && (bytes <= BATCH_BYTES_MAX || bytes == forward.payload.len())
+        Some(forward.leader) == leader
+            && (bytes <= BATCH_BYTES_MAX || bytes == forward.payload.len())
     };
     let count = queue.iter().take_while(fits).count();
     queue.drain(..count).collect()
@@ -128,9 +134,14 @@ fn answer_all(batch: Vec<Forward>, forwarded: Forwarded) {
 }
 
 fn answer_each(batch: Vec<Forward>, outcomes: Vec<ProposeOutcome>) {
-    let outcomes = outcomes.into_iter().map(Some).chain(std::iter::repeat(None));
+    let outcomes = outcomes
+        .into_iter()
+        .map(Some)
+        .chain(std::iter::repeat(None));
     for (forward, outcome) in batch.into_iter().zip(outcomes) {
-        let _ = forward.answer.send(outcome.map_or(Forwarded::Unknown, read_outcome));
+        let _ = forward
+            .answer
+            .send(outcome.map_or(Forwarded::Unknown, read_outcome));
     }
 }
 
@@ -141,7 +152,9 @@ fn read_outcome(outcome: ProposeOutcome) -> Forwarded {
         Some(Outcome::Failure(failure)) => match Failure::try_from(failure) {
             Ok(Failure::TooManyRequests) => Forwarded::TooManyRequests,
             Ok(Failure::NotProposed | Failure::Stopped) => Forwarded::Again,
-            Ok(Failure::Unspecified | Failure::LeaderChanged | Failure::Timeout) | Err(_) => Forwarded::Unknown,
+            Ok(Failure::Unspecified | Failure::LeaderChanged | Failure::Timeout) | Err(_) => {
+                Forwarded::Unknown
+            }
         },
         None => Forwarded::Unknown,
     }
@@ -152,7 +165,11 @@ fn failed(error: &CallError) -> Forwarded {
     if model::seeded_bug("proposal that is forwarded twice") {
         return Forwarded::Again;
     }
-    if error.may_have_happened() { Forwarded::Unknown } else { Forwarded::Again }
+    if error.may_have_happened() {
+        Forwarded::Unknown
+    } else {
+        Forwarded::Again
+    }
 }
 
 /// The leader's answer for a proposal of another member.
@@ -163,14 +180,25 @@ pub(crate) fn outcome(
     let outcome = match result {
         Ok(committed) => {
             let model::LogId { term, index } = committed.log_id;
-            Outcome::Applied(proto::quoratepb::LogId { term: term.get(), index: index.get() })
+            Outcome::Applied(proto::quoratepb::LogId {
+                term: term.get(),
+                index: index.get(),
+            })
         }
-        Err(ProposeError::NotLeader(_) | ProposeError::NoLeader) => Outcome::NotLeader(not_leader()),
+        Err(ProposeError::NotLeader(_) | ProposeError::NoLeader) => {
+            Outcome::NotLeader(not_leader())
+        }
         Err(ProposeError::TooManyRequests) => Outcome::Failure(Failure::TooManyRequests.into()),
         Err(ProposeError::NotProposed) => Outcome::Failure(Failure::NotProposed.into()),
         Err(ProposeError::Stopped) => Outcome::Failure(Failure::Stopped.into()),
-        Err(ProposeError::LeaderChanged | ProposeError::Interrupted) => Outcome::Failure(Failure::LeaderChanged.into()),
-        Err(ProposeError::Timeout | ProposeError::Overtaken) => Outcome::Failure(Failure::Timeout.into()),
+        Err(ProposeError::LeaderChanged | ProposeError::Interrupted) => {
+            Outcome::Failure(Failure::LeaderChanged.into())
+        }
+        Err(ProposeError::Timeout | ProposeError::Overtaken) => {
+            Outcome::Failure(Failure::Timeout.into())
+        }
     };
-    ProposeOutcome { outcome: Some(outcome) }
+    ProposeOutcome {
+        outcome: Some(outcome),
+    }
 }

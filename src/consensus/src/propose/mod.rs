@@ -1,7 +1,8 @@
 //! Proposals: submission to the log, and delivery of the replies.
 //!
-//! A caller gets one of three results: the state machine's reply, *not applied* (a retry is safe), or *unknown* (it may
-//! be applied, now or later). [`ProposeError::may_be_applied`] distinguishes the last two.
+//! A caller gets one of three results: the state machine's reply, *not applied* (a retry is safe),
+//! or *unknown* (it may be applied, now or later). [`ProposeError::may_be_applied`] distinguishes
+//! the last two.
 
 pub(crate) mod admission;
 pub(crate) mod batch;
@@ -30,15 +31,15 @@ use crate::{Committed, Leadership, ProposeError};
 /// Interval of retries with a leader that has lost its quorum.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Maximum size of a proposal in a record of the log, in bytes. The crate `api` has a much lower limit; a larger
-/// proposal would make the log fail.
+/// Maximum size of a proposal in a record of the log, in bytes. The crate `api` has a much lower
+/// limit; a larger proposal would make the log fail.
 pub const PROPOSAL_BYTES_MAX: usize = wal::MAX_PAYLOAD - 1;
 
 impl Handle {
     /// Proposes a command, and returns the state machine's reply once the entry is applied here.
     ///
-    /// A follower sends the proposal to its leader; without a leader it waits for one. `payload` is the machine's
-    /// input: `model::Proposal::encode`.
+    /// A follower sends the proposal to its leader; without a leader it waits for one. `payload` is
+    /// the machine's input: `model::Proposal::encode`.
     ///
     /// # Errors
     ///
@@ -47,12 +48,17 @@ impl Handle {
     /// # Cancel safety
     ///
     /// Dropping the future does not revoke the entry, which may be applied.
-    pub fn propose(&self, payload: Bytes, deadline: Instant) -> impl Future<Output = Result<Committed, ProposeError>> {
+    pub fn propose(
+        &self,
+        payload: Bytes,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Committed, ProposeError>> {
         self.propose_with_permit(payload, deadline, None)
     }
 
-    /// Proposes a command like [`Handle::propose`]. A submitted entry holds `permit` until the proposal ends, even if the caller drops the future.
-    /// A dropped future does not submit the entry again.
+    /// Proposes a command like [`Handle::propose`]. A submitted entry holds `permit` until the
+    /// proposal ends, even if the caller drops the future. A dropped future does not submit the
+    /// entry again.
     ///
     /// # Errors
     ///
@@ -65,7 +71,8 @@ impl Handle {
     ) -> Result<Committed, ProposeError> {
         let mut leadership = self.leadership();
         loop {
-            let (known, payload) = (*leadership.borrow_and_update(), payload.clone());
+            let known = *leadership.borrow_and_update();
+            let payload = payload.clone();
             let answered = match permit.cloned() {
                 None => self.propose_once(known, payload, deadline).await,
                 Some(permit) => {
@@ -87,20 +94,28 @@ impl Handle {
     }
 
     /// Submits a proposal to the `known` leader in the first poll, and waits for the reply.
-    async fn propose_once(&self, known: Leadership, payload: Bytes, deadline: Instant) -> ProposeResult {
+    async fn propose_once(
+        &self,
+        known: Leadership,
+        payload: Bytes,
+        deadline: Instant,
+    ) -> ProposeResult {
         match known {
             Leadership::Follower { leader } => self.propose_there(leader, payload, deadline).await,
-            Leadership::Leader { .. } | Leadership::None => self.propose_here(payload, deadline).await,
+            Leadership::Leader { .. } | Leadership::None => {
+                self.propose_here(payload, deadline).await
+            }
         }
     }
 
-    /// Proposes to this member's own log, if it still leads in `term`. For decisions that a leader makes from its own
-    /// clocks: under another leader, or in a later term, they may be wrong, so they are never forwarded or retried.
+    /// Proposes to this member's own log, if it still leads in `term`. For decisions that a leader
+    /// makes from its own clocks: under another leader, or in a later term, they may be wrong, so
+    /// they are never forwarded or retried.
     ///
     /// # Errors
     ///
-    /// [`ProposeError`]; [`ProposeError::NotLeader`] or [`ProposeError::NoLeader`] at once when that term is over, or
-    /// without a quorum.
+    /// [`ProposeError`]; [`ProposeError::NotLeader`] or [`ProposeError::NoLeader`] at once when
+    /// that term is over, or without a quorum.
     ///
     /// # Cancel safety
     ///
@@ -113,7 +128,11 @@ impl Handle {
     ) -> Result<Committed, ProposeError> {
         let (answer, submitted) = self.admit(&payload)?;
         let leader = CommittedLeaderIdOf::<TypeConfig>::new(term.get());
-        let write = self.raft.write(Command(payload)).with_leader(leader).responder(answer);
+        let write = self
+            .raft
+            .write(Command(payload))
+            .with_leader(leader)
+            .responder(answer);
         match timeout_at(deadline, write.into_future()).await {
             Ok(Ok(())) => {}
             Ok(Err(_fatal)) => return Err(ProposeError::Stopped),
@@ -123,17 +142,23 @@ impl Handle {
     }
 
     /// Proposes to this member's own log, if it leads.
-    pub(crate) async fn propose_here(&self, payload: Bytes, deadline: Instant) -> Result<Committed, ProposeError> {
+    pub(crate) async fn propose_here(
+        &self,
+        payload: Bytes,
+        deadline: Instant,
+    ) -> Result<Committed, ProposeError> {
         self.submit(payload)?.committed(deadline).await
     }
 
     /// Submits a proposal to the log. From then on its position among the proposals is fixed.
     pub(crate) fn submit(&self, payload: Bytes) -> Result<Submitted, ProposeError> {
         let (answer, submitted) = self.admit(&payload)?;
-        self.submissions.try_send(Submission { payload, answer }).map_err(|refused| match refused {
-            mpsc::error::TrySendError::Full(_) => ProposeError::TooManyRequests,
-            mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
-        })?;
+        self.submissions
+            .try_send(Submission { payload, answer })
+            .map_err(|refused| match refused {
+                mpsc::error::TrySendError::Full(_) => ProposeError::TooManyRequests,
+                mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
+            })?;
         Ok(submitted)
     }
 
@@ -142,28 +167,40 @@ impl Handle {
         if payload.len() > PROPOSAL_BYTES_MAX {
             return Err(ProposeError::TooManyRequests);
         }
-        let place = self.admission.admit(payload.len(), ProposalKind::of(payload))?;
+        let place = self
+            .admission
+            .admit(payload.len(), ProposalKind::of(payload))?;
         let (waiting, outcome) = oneshot::channel();
         Ok((Answer::new(waiting, place), Submitted { outcome }))
     }
 
-    /// Sends a command to `leader`, and returns the reply of this member's machine when it applies the entry.
+    /// Sends a command to `leader`, and returns the reply of this member's machine when it applies
+    /// the entry.
     pub(crate) async fn propose_there(
         &self,
         leader: MemberId,
         payload: Bytes,
         deadline: Instant,
     ) -> Result<Committed, ProposeError> {
-        let place = self.admission.admit(payload.len(), ProposalKind::of(&payload))?;
+        let place = self
+            .admission
+            .admit(payload.len(), ProposalKind::of(&payload))?;
         let id = model::Proposal::id_of(&payload).ok_or(ProposeError::NotProposed)?;
         let term = self.term().get();
         let mut waiting = self.applied.pending.register(id, place);
         let (answer, forwarded) = oneshot::channel();
-        let forward = Forward { leader, payload, deadline, answer };
-        self.forwards.try_send(forward).map_err(|refused| match refused {
-            mpsc::error::TrySendError::Full(_) => ProposeError::TooManyRequests,
-            mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
-        })?;
+        let forward = Forward {
+            leader,
+            payload,
+            deadline,
+            answer,
+        };
+        self.forwards
+            .try_send(forward)
+            .map_err(|refused| match refused {
+                mpsc::error::TrySendError::Full(_) => ProposeError::TooManyRequests,
+                mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
+            })?;
         let forwarded = tokio::select! {
             biased;
             Ok(answered) = &mut waiting.answer => return answered,
@@ -180,13 +217,16 @@ impl Handle {
             }
             Forwarded::Again => Err(ProposeError::NotLeader(leader)),
             Forwarded::TooManyRequests => Err(ProposeError::TooManyRequests),
-            Forwarded::Unknown => self.wait_for_the_unknown(&mut waiting.answer, term, deadline).await,
+            Forwarded::Unknown => {
+                self.wait_for_the_unknown(&mut waiting.answer, term, deadline)
+                    .await
+            }
         }
     }
 
-    /// Waits for an entry that may be in the log although the call failed. If it is, it comes before the first entry of
-    /// the next leader. Once that one was applied here without it, further waiting is useless. It can still come later
-    /// if the call itself was only delayed.
+    /// Waits for an entry that may be in the log although the call failed. If it is, it comes
+    /// before the first entry of the next leader. Once that one was applied here without it,
+    /// further waiting is useless. It can still come later if the call itself was only delayed.
     async fn wait_for_the_unknown(
         &self,
         answer: &mut oneshot::Receiver<ProposeResult>,
@@ -221,23 +261,36 @@ impl Submitted {
 
 fn judge(outcome: Outcome) -> Result<Committed, ProposeError> {
     match outcome {
-        Ok(written) => Ok(Committed { log_id: model_log_id(written.log_id), reply: written.data }),
-        Err(ClientWriteError::ForwardToLeader(ForwardToLeader { leader_id: Some(leader), .. })) => {
-            Err(ProposeError::NotLeader(model::MemberId::new(leader)))
-        }
+        Ok(written) => Ok(Committed {
+            log_id: model_log_id(written.log_id),
+            reply: written.data,
+        }),
+        Err(ClientWriteError::ForwardToLeader(ForwardToLeader {
+            leader_id: Some(leader),
+            ..
+        })) => Err(ProposeError::NotLeader(model::MemberId::new(leader))),
         Err(ClientWriteError::ForwardToLeader(_)) => Err(ProposeError::NoLeader),
-        // Only a change of the membership can be refused with these errors, so a command loses no information here.
-        Err(ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_)) => {
-            Err(ProposeError::NotProposed)
-        }
+        // Only a change of the membership can be refused with these errors, so a command loses no
+        // information here.
+        Err(
+            ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_),
+        ) => Err(ProposeError::NotProposed),
         Err(ClientWriteError::LogEntryDiscarded(_)) => Err(ProposeError::LeaderChanged),
     }
 }
 
-/// Returns when a retry may help: after a change of the leadership, or after a time in which a leader may have found
-/// its quorum again.
-async fn wait_for_change(leadership: &mut watch::Receiver<Leadership>, deadline: Instant) -> Result<(), ProposeError> {
-    match timeout_at(deadline.min(Instant::now() + RETRY_INTERVAL), leadership.changed()).await {
+/// Returns when a retry may help: after a change of the leadership, or after a time in which a
+/// leader may have found its quorum again.
+async fn wait_for_change(
+    leadership: &mut watch::Receiver<Leadership>,
+    deadline: Instant,
+) -> Result<(), ProposeError> {
+    match timeout_at(
+        deadline.min(Instant::now() + RETRY_INTERVAL),
+        leadership.changed(),
+    )
+    .await
+    {
         Ok(Ok(())) => Ok(()),
         Ok(Err(_closed)) => Err(ProposeError::Stopped),
         Err(_elapsed) if Instant::now() < deadline => Ok(()),

@@ -1,11 +1,12 @@
-//! This member's proposals that another member logs. This member's own state machine answers them when it applies the
-//! entries.
+//! This member's proposals that another member logs. This member's own state machine answers them
+//! when it applies the entries.
 //!
-//! The machine is deterministic, so its reply equals the leader's. So no reply has to travel back, a client can read
-//! its own write at its member, and a committed entry is answered even if the leader fails before it confirms.
+//! The machine is deterministic, so its reply equals the leader's. So no reply has to travel back,
+//! a client can read its own write at its member, and a committed entry is answered even if the
+//! leader fails before it confirms.
 //!
-//! An entry that arrives as part of a snapshot is not applied here, so its reply is lost. Its proposer gets an error at
-//! once.
+//! An entry that arrives as part of a snapshot is not applied here, so its reply is lost. Its
+//! proposer gets an error at once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,11 +60,19 @@ impl Pending {
     /// Registers the proposal with this id, which must be unique among this member's proposals.
     pub(crate) fn register(&self, id: u64, place: Admitted) -> Waiting {
         let (sender, answer) = oneshot::channel();
-        let wait = Wait { answer: sender, index: None, _place: place };
+        let wait = Wait {
+            answer: sender,
+            index: None,
+            _place: place,
+        };
         if self.shared.waiting.lock().by_id.insert(id, wait).is_none() {
             self.shared.count.fetch_add(1, Ordering::Release);
         }
-        Waiting { id, pending: self.clone(), answer }
+        Waiting {
+            id,
+            pending: self.clone(),
+            answer,
+        }
     }
 
     /// The waiting proposer of `payload`, which is about to be applied.
@@ -74,14 +83,19 @@ impl Pending {
         self.remove(model::Proposal::id_of(payload)?)
     }
 
-    /// Records that a snapshot with the last entry `last` has replaced the state. Proposals whose entries are in it get
-    /// an error.
+    /// Records that a snapshot with the last entry `last` has replaced the state. Proposals whose
+    /// entries are in it get an error.
     pub(crate) fn replaced(&self, last: u64) {
         let overtaken: Vec<u64> = {
             let mut waiting = self.shared.waiting.lock();
             waiting.replaced_to = last;
             let is_in_it = |wait: &Wait| wait.index.is_some_and(|index| index <= last);
-            waiting.by_id.iter().filter(|(_, wait)| is_in_it(wait)).map(|(id, _)| *id).collect()
+            waiting
+                .by_id
+                .iter()
+                .filter(|(_, wait)| is_in_it(wait))
+                .map(|(id, _)| *id)
+                .collect()
         };
         overtaken.into_iter().for_each(|id| self.overtake(id));
     }
@@ -130,7 +144,8 @@ mod tests {
 
     #[test]
     fn a_place_is_free_before_the_proposer_reads_its_reply() {
-        let (admission, pending) = (Admission::new(1, 1_000), Pending::default());
+        let admission = Admission::new(1, 1_000);
+        let pending = Pending::default();
         let admit = || admission.admit(1, ProposalKind::Ordinary);
         let _waiting = pending.register(7, admit().unwrap());
         assert!(admit().is_err());

@@ -1,4 +1,5 @@
-//! Submission of proposals to openraft in batches. openraft writes and replicates all queued proposals together.
+//! Submission of proposals to openraft in batches. openraft writes and replicates all queued
+//! proposals together.
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -38,13 +39,17 @@ impl SubmissionTask {
                 if has_stopped {
                     answer.refuse(ProposeError::Stopped);
                 } else {
-                    // If openraft stops at this moment, the reply's sender is dropped, so the outcome counts as
-                    // unknown.
-                    let _ = self.raft.client_write_ff(Command(payload), Some(answer)).await;
+                    // If openraft stops at this moment, the reply's sender is dropped, so the
+                    // outcome counts as unknown.
+                    let _ = self
+                        .raft
+                        .client_write_ff(Command(payload), Some(answer))
+                        .await;
                 }
             }
         }
-        // All handles are gone, so there is nothing to do, but the task must not end before the others.
+        // All handles are gone, so there is nothing to do, but the task must not end before the
+        // others.
         std::future::pending().await
     }
 }

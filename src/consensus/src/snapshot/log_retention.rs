@@ -1,9 +1,9 @@
-//! Keeps the log for members that receive a snapshot. They need the entries written meanwhile; without them they would
-//! need another snapshot, again and again while writes are faster than the transfer. etcd purges nothing during a
-//! transfer for the same reason.
+//! Keeps the log for members that receive a snapshot. They need the entries written meanwhile;
+//! without them they would need another snapshot, again and again while writes are faster than the
+//! transfer. etcd purges nothing during a transfer for the same reason.
 //!
-//! Only members that accept data count. An absent member is offered the snapshot repeatedly, and the log must not wait
-//! for that.
+//! Only members that accept data count. An absent member is offered the snapshot repeatedly, and
+//! the log must not wait for that.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -15,7 +15,8 @@ use tokio::time::Instant;
 
 use crate::types::DataMetrics;
 
-/// Time for which both sides keep an interrupted transfer without progress. It occupies space on both disks.
+/// Time for which both sides keep an interrupted transfer without progress. It occupies space on
+/// both disks.
 pub(crate) const KEPT: Duration = Duration::from_secs(60);
 
 /// Time that a member may take for the entries written meanwhile, after the snapshot has arrived.
@@ -45,19 +46,27 @@ enum Stage {
 }
 
 impl LogRetention {
-    /// Sets the progress of this member's log and, while it leads, of the others'. Must be called once.
+    /// Sets the progress of this member's log and, while it leads, of the others'. Must be called
+    /// once.
     pub(crate) fn follow(&self, progress: DataMetrics) {
         self.shared.progress.get_or_init(|| progress);
     }
 
     /// Records that a member accepts data of the snapshot.
     pub(crate) fn taken(&self, member: u64) {
-        self.shared.newest.lock().insert(member, Stage::InProgress(Instant::now()));
+        self.shared
+            .newest
+            .lock()
+            .insert(member, Stage::InProgress(Instant::now()));
     }
 
     /// Records that a member has the snapshot, and needs the entries written meanwhile.
     pub(crate) fn arrived(&self, member: u64) {
-        let last = self.shared.progress.get().and_then(|progress| progress.borrow_watched().last_log);
+        let last = self
+            .shared
+            .progress
+            .get()
+            .and_then(|progress| progress.borrow_watched().last_log);
         let arrived = Stage::Arrived(Instant::now(), last.map_or(0, |last| last.index));
         self.shared.newest.lock().insert(member, arrived);
     }
@@ -72,21 +81,32 @@ impl LogRetention {
         !newest.is_empty()
     }
 
-    /// Stops keeping the log up to this index for `member`. If it lacks a part of that, it gets a snapshot.
+    /// Stops keeping the log up to this index for `member`. If it lacks a part of that, it gets a
+    /// snapshot.
     pub(crate) fn give_up(&self, member: u64, index: u64) {
         self.shared.given_up.lock().insert(member, index);
     }
 
-    /// Whether a member that has the log up to `matched` lacks entries that are no longer kept for it.
+    /// Whether a member that has the log up to `matched` lacks entries that are no longer kept for
+    /// it.
     pub(crate) fn is_given_up(&self, member: u64, matched: u64) -> bool {
-        self.shared.given_up.lock().get(&member).is_some_and(|index| matched < *index)
+        self.shared
+            .given_up
+            .lock()
+            .get(&member)
+            .is_some_and(|index| matched < *index)
     }
 
     /// Whether a member lacks entries up to that index, as far as is known here.
     fn lacks(&self, member: u64, goal: u64) -> bool {
-        let Some(progress) = self.shared.progress.get() else { return false };
+        let Some(progress) = self.shared.progress.get() else {
+            return false;
+        };
         let progress = progress.borrow_watched();
-        let matched = progress.replication.as_ref().and_then(|members| members.get(&member));
+        let matched = progress
+            .replication
+            .as_ref()
+            .and_then(|members| members.get(&member));
         matched.is_some_and(|matched| matched.is_none_or(|matched| matched.index < goal))
     }
 }

@@ -1,8 +1,10 @@
-//! Snapshots: the last flushed state, which is already durable, so building a snapshot costs nothing.
+//! Snapshots: the last flushed state, which is already durable, so building a snapshot costs
+//! nothing.
 //!
-//! The state's owner flushes after enough entries (`machine`). After each completed flush openraft takes a snapshot,
-//! and purges the log up to it. So purged entries are always in the state on disk. A snapshot for a peer (`send`) is
-//! read from a view of the store, taken when openraft asks for it.
+//! The state's owner flushes after enough entries (`machine`). After each completed flush openraft
+//! takes a snapshot, and purges the log up to it. So purged entries are always in the state on
+//! disk. A snapshot for a peer (`send`) is read from a view of the store, taken when openraft asks
+//! for it.
 
 pub(crate) mod log_retention;
 pub(crate) mod receive;
@@ -26,7 +28,10 @@ use crate::types::{RaftLogId, StoredMembership, TypeConfig, raft_log_id};
 #[derive(Debug)]
 pub(crate) enum SnapshotData {
     /// State of this member, to send.
-    Export { export: Export, execution: Execution },
+    Export {
+        export: Export,
+        execution: Execution,
+    },
     /// State of another member, to install.
     Imported(Box<Imported>),
     /// State of this member, on its disk, without the content.
@@ -44,8 +49,14 @@ pub(crate) struct Durable {
 
 impl Durable {
     pub(crate) fn with(self, data: SnapshotData) -> SnapshotOf<TypeConfig, SnapshotData> {
-        let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: Some(self.last), last_membership: self.membership };
-        SnapshotOf::<TypeConfig, SnapshotData> { meta, snapshot: data }
+        let meta = SnapshotMetaOf::<TypeConfig> {
+            last_log_id: Some(self.last),
+            last_membership: self.membership,
+        };
+        SnapshotOf::<TypeConfig, SnapshotData> {
+            meta,
+            snapshot: data,
+        }
     }
 }
 
@@ -63,7 +74,11 @@ pub(crate) struct Flushed {
 impl Flushed {
     /// The progress at the start.
     pub(crate) const fn before(durable: Option<Durable>) -> Self {
-        Self { count: 0, durable, lacks_room: false }
+        Self {
+            count: 0,
+            durable,
+            lacks_room: false,
+        }
     }
 }
 
@@ -77,12 +92,16 @@ pub(crate) fn of_export(
     execution: Execution,
 ) -> Result<Option<SnapshotOf<TypeConfig, SnapshotData>>, crate::Error> {
     let membership = decode_stored_membership(export.membership())?;
-    let durable = export.applied().map(|last| Durable { last: raft_log_id(last), membership });
+    let durable = export.applied().map(|last| Durable {
+        last: raft_log_id(last),
+        membership,
+    });
     Ok(durable.map(|durable| durable.with(SnapshotData::Export { export, execution })))
 }
 
-/// Builds a snapshot. It waits until all running flushes have completed, except one that waits for space on the disk,
-/// which purging the log may free. If a first flush is dropped for a state from the leader, it waits for that state.
+/// Builds a snapshot. It waits until all running flushes have completed, except one that waits for
+/// space on the disk, which purging the log may free. If a first flush is dropped for a state from
+/// the leader, it waits for that state.
 #[derive(Debug)]
 pub(crate) struct SnapshotBuilder {
     pub(crate) flushed: watch::Receiver<Flushed>,
@@ -97,7 +116,9 @@ impl openraft::RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let started = self.started;
         let flushed = self
             .flushed
-            .wait_for(|flushed| flushed.durable.is_some() && (flushed.count >= started || flushed.lacks_room))
+            .wait_for(|flushed| {
+                flushed.durable.is_some() && (flushed.count >= started || flushed.lacks_room)
+            })
             .await
             .map_err(|_stopped| io::Error::other("stopped while the state was being flushed"))?;
         let durable = flushed.durable.clone().expect("it was waited for");

@@ -1,7 +1,8 @@
-//! Snapshots from a leader: chunks become a store beside the current one, then openraft decides whether to install it.
+//! Snapshots from a leader: chunks become a store beside the current one, then openraft decides
+//! whether to install it.
 //!
-//! After a broken connection the received part is kept for a while, so that the leader needs to send only the rest
-//! (`send`).
+//! After a broken connection the received part is kept for a while, so that the leader needs to
+//! send only the rest (`send`).
 
 use std::sync::Arc;
 
@@ -57,19 +58,29 @@ struct Turn {
 }
 
 impl Turn {
-    /// Returns when the same member calls again. It has then abandoned this call, whose connection may look intact for
-    /// long.
+    /// Returns when the same member calls again. It has then abandoned this call, whose connection
+    /// may look intact for long.
     async fn over(&mut self) {
         let (from, nth) = self.call;
         // The sender exists as long as the receiver, which the waiting task holds.
-        let _ = self.calls.wait_for(|newest| newest.0 == from && newest.1 > nth).await;
+        let _ = self
+            .calls
+            .wait_for(|newest| newest.0 == from && newest.1 > nth)
+            .await;
     }
 }
 
 impl SnapshotReceiver {
     pub(crate) fn new(place: Arc<dyn StorePlace>, execution: Execution) -> Self {
-        let (calls, broken) = (watch::Sender::new((0, 0)), Arc::default());
-        Self { place, execution, turn: Arc::new(Semaphore::new(1)), calls, broken }
+        let calls = watch::Sender::new((0, 0));
+        let broken = Arc::default();
+        Self {
+            place,
+            execution,
+            turn: Arc::new(Semaphore::new(1)),
+            calls,
+            broken,
+        }
     }
 
     /// Builds a store from the frames of another member.
@@ -78,7 +89,9 @@ impl SnapshotReceiver {
         let mut import = self.run(move || Import::new(&place)).await?;
         while let Some(piece) = pieces.next().await {
             let piece = piece?;
-            import = self.run(move || import.write(piece).map(|()| import)).await?;
+            import = self
+                .run(move || import.write(piece).map(|()| import))
+                .await?;
         }
         self.run(move || import.finish()).await
     }
@@ -91,11 +104,19 @@ impl SnapshotReceiver {
             *newest = call;
         });
         let calls = self.calls.subscribe();
-        let permit = Arc::clone(&self.turn).acquire_owned().await.map_err(|_closed| CallError::NotServing)?;
-        Ok(Turn { _permit: permit, calls, call })
+        let permit = Arc::clone(&self.turn)
+            .acquire_owned()
+            .await
+            .map_err(|_closed| CallError::NotServing)?;
+        Ok(Turn {
+            _permit: permit,
+            calls,
+            call,
+        })
     }
 
-    /// Builds a store from a leader's frames, or from the missing rest, and keeps the received part if they break off.
+    /// Builds a store from a leader's frames, or from the missing rest, and keeps the received part
+    /// if they break off.
     async fn receive(
         &self,
         turn: &mut Turn,
@@ -111,7 +132,11 @@ impl SnapshotReceiver {
                 piece = pieces.next() => piece,
             };
             match piece {
-                Some(Ok(piece)) => import = self.run(move || import.write(piece).map(|()| import)).await?,
+                Some(Ok(piece)) => {
+                    import = self
+                        .run(move || import.write(piece).map(|()| import))
+                        .await?
+                }
                 Some(Err(error)) => {
                     self.keep(transfer, import);
                     return Err(error);
@@ -121,7 +146,11 @@ impl SnapshotReceiver {
         }
     }
 
-    async fn begin(&self, transfer: Transfer, position: Option<StreamPosition>) -> Result<Import, CallError> {
+    async fn begin(
+        &self,
+        transfer: Transfer,
+        position: Option<StreamPosition>,
+    ) -> Result<Import, CallError> {
         let kept = self.broken.lock().take();
         let Some(position) = position else {
             let place = self.place.clone();
@@ -131,18 +160,26 @@ impl SnapshotReceiver {
             };
             return self.run(anew).await;
         };
-        let kept = kept.filter(|kept| kept.transfer == transfer && kept.import.position() == Some(position));
+        let kept = kept
+            .filter(|kept| kept.transfer == transfer && kept.import.position() == Some(position));
         Ok(frames::due(kept, "the rest of a snapshot whose beginning is not here")?.import)
     }
 
     /// Keeps the received part until the rest or another snapshot comes, or until a timeout.
     fn keep(&self, transfer: Transfer, import: Import) {
         let since = Instant::now();
-        *self.broken.lock() = Some(Broken { transfer, import, since });
+        *self.broken.lock() = Some(Broken {
+            transfer,
+            import,
+            since,
+        });
         let snapshots = self.clone();
         crate::runtime::spawn(async move {
             sleep(KEPT).await;
-            let forgotten = snapshots.broken.lock().take_if(|broken| broken.since == since);
+            let forgotten = snapshots
+                .broken
+                .lock()
+                .take_if(|broken| broken.since == since);
             // The runtime may be shutting down. The next start then deletes the files.
             let _ = snapshots.execution.blocking(move || drop(forgotten)).await;
         });
@@ -152,7 +189,11 @@ impl SnapshotReceiver {
         &self,
         job: impl FnOnce() -> Result<T, state::Fault> + Send + 'static,
     ) -> Result<T, CallError> {
-        let done = self.execution.blocking(job).await.map_err(|_stopped| CallError::NotServing)?;
+        let done = self
+            .execution
+            .blocking(job)
+            .await
+            .map_err(|_stopped| CallError::NotServing)?;
         done.map_err(|fault| {
             // This member's own state is unchanged: the sender may retry.
             tracing::warn!(%fault, "could not receive a snapshot");
@@ -168,13 +209,18 @@ impl Service {
     ) -> Result<pb::SnapshotResponse, CallError> {
         let (head, pieces) = transport::read_snapshot(chunks).await?;
         let header = self.check(head.header)?;
-        let (number, position) = (head.number, head.position.clone().map(frames::read_position));
+        let number = head.number;
+        let position = head.position.clone().map(frames::read_position);
         let (vote, durable) = read_head(head)?;
         let mut turn = self.snapshots.turn(header.from).await?;
-        let (from, is_rest) = (header.from, position.is_some());
+        let from = header.from;
+        let is_rest = position.is_some();
         tracing::info!(from = format_args!("{from:x}"), last = %durable.last, is_rest, "receiving a snapshot");
         let transfer = transfer(&header, &vote, number);
-        let imported = self.snapshots.receive(&mut turn, transfer, position, pieces).await?;
+        let imported = self
+            .snapshots
+            .receive(&mut turn, transfer, position, pieces)
+            .await?;
         if imported.applied().map(raft_log_id) != Some(durable.last) {
             return Err(Malformed("a snapshot whose last entry is not the one in its head").into());
         }
@@ -182,7 +228,9 @@ impl Service {
         let installed = self.handle.raft.install_full_snapshot(vote, snapshot).await;
         let response = installed.map_err(|_stopped| CallError::NotServing)?;
         self.handle.leader_lease.last_heartbeat.note();
-        Ok(pb::SnapshotResponse { vote: Some(frames::vote(&response.vote)) })
+        Ok(pb::SnapshotResponse {
+            vote: Some(frames::vote(&response.vote)),
+        })
     }
 
     /// The received part of a snapshot whose sender has lost the connection.
@@ -196,19 +244,26 @@ impl Service {
         let broken = self.snapshots.broken.lock();
         let broken = broken.as_ref().filter(|broken| broken.transfer == transfer);
         let position = broken.and_then(|broken| broken.import.position());
-        Ok(pb::SnapshotProgressResponse { position: position.map(frames::position) })
+        Ok(pb::SnapshotProgressResponse {
+            position: position.map(frames::position),
+        })
     }
 }
 
 fn transfer(header: &Header, vote: &Vote, number: u64) -> Transfer {
-    Transfer { from: header.from, term: vote.leader_id().term, number }
+    Transfer {
+        from: header.from,
+        term: vote.leader_id().term,
+        number,
+    }
 }
 
 fn read_head(head: pb::SnapshotHead) -> Result<(Vote, Durable), Malformed> {
     let vote = frames::read_vote(head.vote)?;
     let last = frames::read_log_id(frames::due(head.last_log_id, "a snapshot of nothing")?);
     let membership = decode_membership(head.membership).map_err(|_| Malformed("a membership"))?;
-    let membership = StoredMembership::new(head.membership_log_id.map(frames::read_log_id), membership);
+    let membership =
+        StoredMembership::new(head.membership_log_id.map(frames::read_log_id), membership);
     // openraft panics on values that no leader can have sent, and a frame must not cause that.
     if !vote.is_committed() || last.leader_id.term > vote.leader_id().term {
         return Err(Malformed("a snapshot that its sender cannot own"));

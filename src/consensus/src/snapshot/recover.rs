@@ -1,9 +1,11 @@
-//! Recovery of all data of a stopped member: its state, and every entry in its log, committed or not.
+//! Recovery of all data of a stopped member: its state, and every entry in its log, committed or
+//! not.
 //!
-//! A cluster that has lost its majority may have answered writes whose entries are not marked as committed in the
-//! survivor's log. So these are applied too, to a copy of the state; the member's own data stay unchanged. The copy
-//! becomes a backup, or the first member of a new cluster (etcd's `--force-new-cluster`). The new cluster has ids of
-//! its own, so that it cannot be mistaken for the former one, and records what it has taken over.
+//! A cluster that has lost its majority may have answered writes whose entries are not marked as
+//! committed in the survivor's log. So these are applied too, to a copy of the state; the member's
+//! own data stay unchanged. The copy becomes a backup, or the first member of a new cluster (etcd's
+//! `--force-new-cluster`). The new cluster has ids of its own, so that it cannot be mistaken for
+//! the former one, and records what it has taken over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +34,8 @@ pub struct OtherVoters {
 }
 
 impl OpenedLog {
-    /// The other voters in the newest membership of the log. Reads all entries, and blocks on the disk.
+    /// The other voters in the newest membership of the log. Reads all entries, and blocks on the
+    /// disk.
     ///
     /// # Errors
     ///
@@ -45,7 +48,10 @@ impl OpenedLog {
             newest.voter_ids().partition(|id| *id == owner.member.get());
         let majority = (own.len() + others.len()) / 2 + 1 - own.len();
         let urls = |id| Some((MemberId::new(id), newest.get_node(&id)?.peer_urls.clone()));
-        Ok(OtherVoters { peer_urls: others.into_iter().filter_map(urls).collect(), majority })
+        Ok(OtherVoters {
+            peer_urls: others.into_iter().filter_map(urls).collect(),
+            majority,
+        })
     }
 }
 
@@ -58,19 +64,27 @@ pub struct RecoveredState {
 }
 
 impl RecoveredState {
-    /// Copies the state in `from` to `to`, and applies all later entries of the log. Blocks on the disk.
+    /// Copies the state in `from` to `to`, and applies all later entries of the log. Blocks on the
+    /// disk.
     ///
     /// # Errors
     ///
     /// [`Error::State`], [`Error::Log`], [`Error::Corrupt`], [`Error::LogBehindState`]: the data cannot be read, or
     /// have a gap.
-    pub fn of(log: &OpenedLog, from: Arc<dyn StorePlace>, to: Arc<dyn StorePlace>) -> Result<Self, Error> {
+    pub fn of(
+        log: &OpenedLog,
+        from: Arc<dyn StorePlace>,
+        to: Arc<dyn StorePlace>,
+    ) -> Result<Self, Error> {
         let former = log.owner()?.ok_or(Error::Corrupt("there is no log"))?;
         let original = Machine::open(from, Options::default())?;
         let applied = original.applied().0.map(raft_log_id);
         check_reach(log.first(), applied)?;
         let mut import = Import::new(&to)?;
-        original.export()?.chunks(CHUNK_BYTES_MAX).try_for_each(|piece| import.write(piece?))?;
+        original
+            .export()?
+            .chunks(CHUNK_BYTES_MAX)
+            .try_for_each(|piece| import.write(piece?))?;
         let mut machine = Machine::open_imported(import.finish()?, Options::default())?;
         log.read_from(next(applied), |entries| {
             machine.apply(entries.into_iter().map(state_entry).collect())?;
@@ -80,8 +94,16 @@ impl RecoveredState {
             Ok(())
         })?;
         machine.start_flush().run()?;
-        let last = machine.applied().0.ok_or(Error::Corrupt("nothing was ever written to the log"))?;
-        Ok(Self { former, last, place: to, machine })
+        let last = machine
+            .applied()
+            .0
+            .ok_or(Error::Corrupt("nothing was ever written to the log"))?;
+        Ok(Self {
+            former,
+            last,
+            place: to,
+            machine,
+        })
     }
 
     /// The copy, for a backup.
@@ -93,23 +115,46 @@ impl RecoveredState {
         Ok(self.machine.export()?)
     }
 
-    /// Makes the copy the state of the only member of a new cluster, and creates its log. Its revision is raised, so
-    /// that fencing tokens and revisions of the former cluster never return. The member must not be started before this
-    /// has returned. Blocks on the disk.
+    /// Makes the copy the state of the only member of a new cluster, and creates its log. Its
+    /// revision is raised, so that fencing tokens and revisions of the former cluster never return.
+    /// The member must not be started before this has returned. Blocks on the disk.
     ///
     /// # Errors
     ///
     /// [`Error::State`], [`Error::Log`].
-    pub fn succeed(mut self, log: LogPlace, identity: Owner, info: MemberInfo, time_ms: u64) -> Result<(), Error> {
+    pub fn succeed(
+        mut self,
+        log: LogPlace,
+        identity: Owner,
+        info: MemberInfo,
+        time_ms: u64,
+    ) -> Result<(), Error> {
         #[cfg(feature = "seeded-bugs")]
-        let identity = if model::seeded_bug("forced cluster that keeps its ids") { self.former } else { identity };
-        let behind = |count| LogId { index: LogIndex::new(self.last.index.get() + count), ..self.last };
-        let (joined, last) = (behind(1), behind(2));
-        let (member, name) = (identity.member.get(), info.name.clone());
-        let alone = Membership::new(vec![BTreeSet::from([member])], BTreeMap::from([(member, info)]));
+        let identity = if model::seeded_bug("forced cluster that keeps its ids") {
+            self.former
+        } else {
+            identity
+        };
+        let behind = |count| LogId {
+            index: LogIndex::new(self.last.index.get() + count),
+            ..self.last
+        };
+        let joined = behind(1);
+        let last = behind(2);
+        let member = identity.member.get();
+        let name = info.name.clone();
+        let alone = Membership::new(
+            vec![BTreeSet::from([member])],
+            BTreeMap::from([(member, info)]),
+        );
         let alone = alone.map_err(|error| Error::Config(format!("the member alone: {error}")))?;
         let membership = StoredMembership::new(Some(raft_log_id(joined)), alone);
-        let succession = Succession { cluster: self.former.cluster, last: self.last, time_ms, name };
+        let succession = Succession {
+            cluster: self.former.cluster,
+            last: self.last,
+            time_ms,
+            name,
+        };
         let note = Proposal {
             id: 0,
             proposed_at_ms: time_ms,
@@ -118,13 +163,27 @@ impl RecoveredState {
             command: Command::Cluster(ClusterNote::Succession(succession)),
         };
         let payloads = [
-            (joined, state::Payload::Membership(encode_stored_membership(&membership))),
+            (
+                joined,
+                state::Payload::Membership(encode_stored_membership(&membership)),
+            ),
             (last, state::Payload::Command(note.encode())),
         ];
-        self.machine.apply(payloads.map(|(log_id, payload)| state::Entry { log_id, payload }).into())?;
+        self.machine.apply(
+            payloads
+                .map(|(log_id, payload)| state::Entry { log_id, payload })
+                .into(),
+        )?;
         self.machine.start_flush().run()?;
         drop(self.machine);
         RevisionBump::USUAL.apply(&*self.place)?;
-        make_log(log, identity, &Durable { last: raft_log_id(last), membership })
+        make_log(
+            log,
+            identity,
+            &Durable {
+                last: raft_log_id(last),
+                membership,
+            },
+        )
     }
 }

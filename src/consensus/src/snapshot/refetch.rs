@@ -1,18 +1,21 @@
-//! Replacement of a lost state by that of another member, at the start, before this member takes part in anything.
+//! Replacement of a lost state by that of another member, at the start, before this member takes
+//! part in anything.
 //!
-//! A state is lost when its store is damaged or missing, or ends before the log's first entry. Damage among the keys is
-//! found only when they are read. It stops a member that is not alone, and the next start then checks the whole store
-//! first.
+//! A state is lost when its store is damaged or missing, or ends before the log's first entry.
+//! Damage among the keys is found only when they are read. It stops a member that is not alone, and
+//! the next start then checks the whole store first.
 //!
-//! This breaks no promise. A member's promises to others are its votes and its acknowledged entries, and both are in
-//! the log, which stays. The state is derived from the committed entries and equal on all members, so that of another
-//! one serves as well, if there is no gap between it and the log. If it is ahead of the log, it replaces committed
-//! entries like a leader's snapshot, and the log is informed first, as there. If it ends in a later term than this
-//! member has seen, the member moves to that term with a vote for itself, so it supports no other candidate there, and
-//! can become a candidate in the next term.
+//! This breaks no promise. A member's promises to others are its votes and its acknowledged
+//! entries, and both are in the log, which stays. The state is derived from the committed entries
+//! and equal on all members, so that of another one serves as well, if there is no gap between it
+//! and the log. If it is ahead of the log, it replaces committed entries like a leader's snapshot,
+//! and the log is informed first, as there. If it ends in a later term than this member has seen,
+//! the member moves to that term with a vote for itself, so it supports no other candidate there,
+//! and can become a candidate in the next term.
 //!
-//! The others may have no state: they may still wait for the cluster that this member has founded, or have founded
-//! another one. Then the state is rebuilt from the log, if that has all entries from the first one on.
+//! The others may have no state: they may still wait for the cluster that this member has founded,
+//! or have founded another one. Then the state is rebuilt from the log, if that has all entries
+//! from the first one on.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,20 +38,22 @@ use crate::snapshot::receive::SnapshotReceiver;
 use crate::snapshot::send::IDLE;
 use crate::types::{StoredMembership, raft_log_id};
 
-/// Time for which a member with a damaged but usable state asks for a better one. The others may be starting too, for
-/// example after a power failure.
+/// Time for which a member with a damaged but usable state asks for a better one. The others may be
+/// starting too, for example after a power failure.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Opens the state in `place` that belongs to `log`. A lost state is replaced by that of another member. If no other
-/// member provides one, and the log has all entries from the first one on, the state is rebuilt from an empty one.
+/// Opens the state in `place` that belongs to `log`. A lost state is replaced by that of another
+/// member. If no other member provides one, and the log has all entries from the first one on, the
+/// state is rebuilt from an empty one.
 ///
 /// # Errors
 ///
-/// [`Error::State`] and [`Error::LogBehindState`] for the state as found, when there are no other members or it may not
-/// be replaced; [`Error::StateNotFetched`] when no member could provide one and the log lacks entries.
+/// [`Error::State`] and [`Error::LogBehindState`] for the state as found, when there are no other
+/// members or it may not be replaced; [`Error::StateNotFetched`] when no member could provide one
+/// and the log lacks entries.
 pub fn open_state(
     log: OpenedLog,
     place: Arc<dyn StorePlace>,
@@ -56,11 +61,16 @@ pub fn open_state(
     options: Options,
 ) -> BoxFuture<'_, Result<(OpenedLog, Machine), Error>> {
     Box::pin(async move {
-        let (execution, first) = (log.execution(), log.first());
+        let execution = log.execution();
+        let first = log.first();
         let opening = Arc::clone(&place);
-        let open = move || Machine::open(opening, options).map(|machine| (machine.examine(), machine));
+        let open =
+            move || Machine::open(opening, options).map(|machine| (machine.examine(), machine));
         let (lost, damaged) = match execution.blocking(open).await? {
-            Ok((examined, machine)) => match (check_reach(first, machine.applied().0.map(raft_log_id)), examined) {
+            Ok((examined, machine)) => match (
+                check_reach(first, machine.applied().0.map(raft_log_id)),
+                examined,
+            ) {
                 (Ok(()), Ok(())) => return Ok((log, machine)),
                 (Ok(()), Err(damage)) => (Error::State(damage), Some(machine)),
                 (Err(behind), _) => (behind, None),
@@ -72,10 +82,21 @@ pub fn open_state(
         // Committed or not: it only determines the members to ask.
         let newest = move || log.newest_membership().map(|found| (log, found));
         let (log, membership) = execution.blocking(newest).await??;
-        let Some((identity, membership)) = owner.zip(membership) else { return Err(lost) };
+        let Some((identity, membership)) = owner.zip(membership) else {
+            return Err(lost);
+        };
         let snapshots = SnapshotReceiver::new(Arc::clone(&place), execution.clone());
-        let asking = Asking { identity, membership, snapshots, first };
-        let patience = if damaged.is_some() { PATIENCE } else { Duration::ZERO };
+        let asking = Asking {
+            identity,
+            membership,
+            snapshots,
+            first,
+        };
+        let patience = if damaged.is_some() {
+            PATIENCE
+        } else {
+            Duration::ZERO
+        };
         match (asking.fetch_from_any(dialer, lost, patience).await, damaged) {
             (Ok((durable, imported)), _) => {
                 let job = move || install(log, &durable, imported, options);
@@ -98,7 +119,8 @@ pub fn open_state(
     })
 }
 
-/// Whether a store with this fault may be replaced. Not if another process uses it, or if it is not ours.
+/// Whether a store with this fault may be replaced. Not if another process uses it, or if it is not
+/// ours.
 const fn is_lost(fault: &Fault) -> bool {
     match fault {
         Fault::Storage(_) | Fault::Unread | Fault::MissingStore(_) | Fault::Damaged(_) => true,
@@ -131,8 +153,11 @@ impl Asking {
         lost: Error,
         patience: Duration,
     ) -> Result<(Durable, Imported), Error> {
-        let others: Vec<_> =
-            self.membership.nodes().filter(|(member, _)| **member != self.identity.member.get()).collect();
+        let others: Vec<_> = self
+            .membership
+            .nodes()
+            .filter(|(member, _)| **member != self.identity.member.get())
+            .collect();
         if others.is_empty() {
             return Err(lost);
         }
@@ -150,13 +175,21 @@ impl Asking {
                 }
             }
             if Instant::now() >= deadline {
-                return Err(Error::StateNotFetched { lost: Box::new(lost), tried: tried.join("; ") });
+                return Err(Error::StateNotFetched {
+                    lost: Box::new(lost),
+                    tried: tried.join("; "),
+                });
             }
             sleep(PAUSE).await;
         }
     }
 
-    async fn fetch(&self, dialer: &dyn Dialer, member: u64, urls: &[String]) -> Result<(Durable, Imported), CallError> {
+    async fn fetch(
+        &self,
+        dialer: &dyn Dialer,
+        member: u64,
+        urls: &[String],
+    ) -> Result<(Durable, Imported), CallError> {
         let header = Header {
             cluster_id: self.identity.cluster.get(),
             from: self.identity.member.get(),
@@ -164,15 +197,26 @@ impl Asking {
             // Only the state contains the level.
             version: Level::default().get(),
         };
-        let chunks = dialer.dial(urls).fetch(FetchRequest { header: Some(header) }, IDLE).await?;
+        let chunks = dialer
+            .dial(urls)
+            .fetch(
+                FetchRequest {
+                    header: Some(header),
+                },
+                IDLE,
+            )
+            .await?;
         // A stream that ends early lacks its end record, which the import detects.
-        let chunks = chunks.scan((), |(), chunk| future::ready(chunk.ok())).boxed();
+        let chunks = chunks
+            .scan((), |(), chunk| future::ready(chunk.ok()))
+            .boxed();
         let (_, pieces) = transport::read_snapshot(chunks).await?;
         let imported = self.snapshots.take(pieces).await?;
         let last = imported.applied().map(raft_log_id);
         check_reach(self.first, last).map_err(|behind| CallError::Malformed(behind.to_string()))?;
         let last = frames::due(last, "a state of nothing")?;
-        let membership = decode_stored_membership(imported.membership()).map_err(|_| Malformed("a membership"))?;
+        let membership = decode_stored_membership(imported.membership())
+            .map_err(|_| Malformed("a membership"))?;
         Ok((Durable { last, membership }, imported))
     }
 }

@@ -1,8 +1,9 @@
 //! Creation of a member of a new cluster from a backup of another cluster's state.
 //!
-//! The result equals a member that received a snapshot and purged its whole log: a state, its mark in the log, and no
-//! entries. New entries follow the last one of the state, in a later term, so no log id returns with another meaning.
-//! Every founder is created from the same backup, and they can start in any order.
+//! The result equals a member that received a snapshot and purged its whole log: a state, its mark
+//! in the log, and no entries. New entries follow the last one of the state, in a later term, so no
+//! log id returns with another meaning. Every founder is created from the same backup, and they can
+//! start in any order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,8 +28,8 @@ pub struct Restoration {
 }
 
 impl Restoration {
-    /// Begins to create `identity`, one of `members`, which are all voters. `place` gets a state whose last entry is
-    /// `last`. A `bump` raises its revision.
+    /// Begins to create `identity`, one of `members`, which are all voters. `place` gets a state
+    /// whose last entry is `last`. A `bump` raises its revision.
     ///
     /// # Errors
     ///
@@ -44,7 +45,10 @@ impl Restoration {
             return Err(crate::start::not_a_member());
         }
         let voters: BTreeSet<_> = members.keys().map(|member| member.get()).collect();
-        let nodes: BTreeMap<_, _> = members.iter().map(|(member, info)| (member.get(), info.clone())).collect();
+        let nodes: BTreeMap<_, _> = members
+            .iter()
+            .map(|(member, info)| (member.get(), info.clone()))
+            .collect();
         let membership = Membership::new(vec![voters], nodes)
             .map_err(|error| Error::Config(format!("the members of the new cluster: {error}")))?;
         let last = raft_log_id(last);
@@ -52,7 +56,14 @@ impl Restoration {
         let membership = StoredMembership::new(Some(last), membership);
         let machine = Machine::open(Arc::clone(&place), state::Options::default())?;
         let import = Import::new(&place)?.with_membership(encode_stored_membership(&membership));
-        Ok(Self { identity, durable: Durable { last, membership }, place, machine, import, bump })
+        Ok(Self {
+            identity,
+            durable: Durable { last, membership },
+            place,
+            machine,
+            import,
+            bump,
+        })
     }
 
     /// Adds the next chunk of the state. Blocks on the disk.
@@ -64,13 +75,13 @@ impl Restoration {
         Ok(self.import.write(piece)?)
     }
 
-    /// Creates the log after the last chunk, and then makes the state the current one. No member may be started on
-    /// either before this has returned. Blocks on the disk.
+    /// Creates the log after the last chunk, and then makes the state the current one. No member
+    /// may be started on either before this has returned. Blocks on the disk.
     ///
     /// # Errors
     ///
-    /// [`Error::State`] when chunks are missing or the store cannot be written; [`Error::Log`], also when there is a
-    /// log.
+    /// [`Error::State`] when chunks are missing or the store cannot be written; [`Error::Log`],
+    /// also when there is a log.
     pub fn finish(mut self, log: LogPlace) -> Result<(), Error> {
         let imported = self.import.finish()?;
         if imported.applied().map(raft_log_id) != Some(self.durable.last) {
@@ -89,12 +100,18 @@ impl Restoration {
 ///
 /// [`Error::Log`], also when there is a log.
 pub(crate) fn make_log(log: LogPlace, identity: Owner, durable: &Durable) -> Result<(), Error> {
-    let LogPlace { fs, dir, options, execution: _ } = log;
+    let LogPlace {
+        fs,
+        dir,
+        options,
+        execution: _,
+    } = log;
     let mark = durable.mark();
     let last = mark.log_id;
     let state = wal::State {
         term: last.term,
-        // For itself, so that it votes for no other member in the state's term: elections begin in the next one.
+        // For itself, so that it votes for no other member in the state's term: elections begin in
+        // the next one.
         voted_for: Some(identity.member.get()),
         is_vote_committed: false,
         commit: Some(last),

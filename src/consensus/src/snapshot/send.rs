@@ -1,8 +1,8 @@
-//! Sending of a snapshot to another member: at a limited rate, read from the store on demand, and resumed after a
-//! broken connection.
+//! Sending of a snapshot to another member: at a limited rate, read from the store on demand, and
+//! resumed after a broken connection.
 //!
-//! One transfer uses one view of the store. So the receiver's part stays valid, and after a broken connection only the
-//! rest follows. openraft would start again with the newer state.
+//! One transfer uses one view of the store. So the receiver's part stays valid, and after a broken
+//! connection only the rest follows. openraft would start again with the newer state.
 
 use std::io;
 use std::num::NonZeroU64;
@@ -23,7 +23,8 @@ use crate::snapshot::SnapshotData;
 use crate::snapshot::log_retention::{KEPT, LogRetention};
 use crate::types::{TypeConfig, Vote};
 
-/// Time without progress after which the connection is abandoned. Installing a snapshot takes a while.
+/// Time without progress after which the connection is abandoned. Installing a snapshot takes a
+/// while.
 pub(crate) const IDLE: Duration = Duration::from_secs(30);
 
 /// Pause before the receiver is asked for its progress.
@@ -48,7 +49,8 @@ pub(crate) struct SnapshotSender {
 impl SnapshotSender {
     /// A snapshot that another member fetches.
     pub(crate) fn new(header: Header, snapshot: SnapshotOf<TypeConfig, SnapshotData>) -> Self {
-        let (meta, content) = (snapshot.meta, snapshot.snapshot);
+        let meta = snapshot.meta;
+        let content = snapshot.snapshot;
         let head = pb::SnapshotHead {
             header: Some(header),
             last_log_id: meta.last_log_id.map(frames::log_id),
@@ -65,25 +67,37 @@ impl SnapshotSender {
 
     /// A leader's snapshot, with a number that is unique in its term.
     pub(crate) fn of_leader(self, vote: &Vote, number: u64) -> Self {
-        Self { head: pb::SnapshotHead { vote: Some(frames::vote(vote)), number, ..self.head }, ..self }
+        Self {
+            head: pb::SnapshotHead {
+                vote: Some(frames::vote(vote)),
+                number,
+                ..self.head
+            },
+            ..self
+        }
     }
 
-    /// The frames of the whole snapshot, or of the part after a position. They are read on demand. A fault of the store
-    /// ends them early, which the receiver detects by the missing end.
+    /// The frames of the whole snapshot, or of the part after a position. They are read on demand.
+    /// A fault of the store ends them early, which the receiver detects by the missing end.
     pub(crate) fn frames(
         &self,
         position: Option<StreamPosition>,
         log_retention: &LogRetention,
     ) -> Requests<pb::SnapshotChunk> {
-        let head = pb::SnapshotHead { position: position.clone().map(frames::position), ..self.head.clone() };
+        let head = pb::SnapshotHead {
+            position: position.clone().map(frames::position),
+            ..self.head.clone()
+        };
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
         if let Some((export, execution)) = &self.source {
             let pieces = export.chunks_after(&position.unwrap_or_default(), CHUNK_BYTES_MAX);
             crate::runtime::spawn(read_pieces(pieces, execution.clone(), sender));
         }
-        let pieces =
-            stream::unfold(pieces, |mut pieces| async move { pieces.recv().await.map(|piece| (piece, pieces)) });
-        let (log_retention, to) = (log_retention.clone(), self.head.header.map_or(0, |header| header.to));
+        let pieces = stream::unfold(pieces, |mut pieces| async move {
+            pieces.recv().await.map(|piece| (piece, pieces))
+        });
+        let log_retention = log_retention.clone();
+        let to = self.head.header.map_or(0, |header| header.to);
         let frames = transport::snapshot_frames(head, pieces, Some(BYTES_PER_SECOND));
         frames.inspect(move |_| log_retention.taken(to)).boxed()
     }
@@ -93,29 +107,43 @@ impl SnapshotSender {
     /// # Errors
     ///
     /// [`CallError`]: the whole snapshot has to be sent again.
-    pub(crate) async fn send(&self, peers: &Peers, peer: &dyn Peer) -> Result<pb::SnapshotResponse, CallError> {
-        let (mut position, mut advanced) = (None, Instant::now());
+    pub(crate) async fn send(
+        &self,
+        peers: &Peers,
+        peer: &dyn Peer,
+    ) -> Result<pb::SnapshotResponse, CallError> {
+        let mut position = None;
+        let mut advanced = Instant::now();
         loop {
-            let answer = peer.snapshot(self.frames(position.clone(), peers.log_retention()), IDLE).await;
+            let answer = peer
+                .snapshot(self.frames(position.clone(), peers.log_retention()), IDLE)
+                .await;
             let error = match answer {
                 Err(error) if is_broken(&error) => error,
                 answer => return answer,
             };
             let arrived = self.progress(peer, Instant::now() + KEPT).await;
-            let arrived = arrived.filter(|arrived| position.as_ref() != Some(arrived) || advanced.elapsed() < KEPT);
+            let arrived = arrived
+                .filter(|arrived| position.as_ref() != Some(arrived) || advanced.elapsed() < KEPT);
             let arrived = arrived.ok_or(error)?;
             if position.as_ref() != Some(&arrived) {
                 advanced = Instant::now();
             }
-            tracing::info!(records = arrived.records, "resuming a snapshot after a broken connection");
+            tracing::info!(
+                records = arrived.records,
+                "resuming a snapshot after a broken connection"
+            );
             position = Some(arrived);
         }
     }
 
     /// The part that the receiver has; none if the whole snapshot has to be sent again.
     async fn progress(&self, peer: &dyn Peer, deadline: Instant) -> Option<StreamPosition> {
-        let request =
-            pb::SnapshotProgressRequest { header: self.head.header, vote: self.head.vote, number: self.head.number };
+        let request = pb::SnapshotProgressRequest {
+            header: self.head.header,
+            vote: self.head.vote,
+            number: self.head.number,
+        };
         while Instant::now() < deadline {
             sleep(PAUSE).await;
             match peer.snapshot_progress(request, ANSWER).await {
@@ -130,14 +158,20 @@ impl SnapshotSender {
 /// Whether the connection failed, and not the snapshot.
 fn is_broken(error: &CallError) -> bool {
     match error {
-        CallError::Unreachable(_) | CallError::Interrupted(_) | CallError::Timeout | CallError::NotServing => true,
+        CallError::Unreachable(_)
+        | CallError::Interrupted(_)
+        | CallError::Timeout
+        | CallError::NotServing => true,
         CallError::Refused(_) | CallError::Malformed(_) => false,
     }
 }
 
 /// Reads one chunk after the other, on demand.
-async fn read_pieces<I>(pieces: I, execution: Execution, sender: mpsc::Sender<io::Result<bytes::Bytes>>)
-where
+async fn read_pieces<I>(
+    pieces: I,
+    execution: Execution,
+    sender: mpsc::Sender<io::Result<bytes::Bytes>>,
+) where
     I: Iterator<Item = Result<bytes::Bytes, state::Fault>> + Send + 'static,
 {
     let mut pieces = Some(pieces);

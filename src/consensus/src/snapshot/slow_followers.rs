@@ -1,13 +1,14 @@
-//! Members that accept entries more slowly than others write them. openraft purges no entry that it is still sending,
-//! so the log would grow without end for one such member. It gets a snapshot instead, as in etcd.
+//! Members that accept entries more slowly than others write them. openraft purges no entry that it
+//! is still sending, so the log would grow without end for one such member. It gets a snapshot
+//! instead, as in etcd.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Time for which a member may be behind while the number of its missing entries still grows. A member that catches up
-/// is left alone.
+/// Time for which a member may be behind while the number of its missing entries still grows. A
+/// member that catches up is left alone.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Progress of slow members, flush by flush.
@@ -23,14 +24,19 @@ struct Lag {
 }
 
 impl SlowFollowers {
-    /// Updates the progress. `matched` has the last index of each member, `last` is that of this log, and the entries
-    /// before `needed` are to be purged. Returns the members for which the log is no longer kept.
+    /// Updates the progress. `matched` has the last index of each member, `last` is that of this
+    /// log, and the entries before `needed` are to be purged. Returns the members for which the log
+    /// is no longer kept.
     pub(crate) fn look(&mut self, matched: BTreeMap<u64, u64>, last: u64, needed: u64) -> Vec<u64> {
-        self.members.retain(|member, _| matched.get(member).is_some_and(|matched| *matched < needed));
+        self.members
+            .retain(|member, _| matched.get(member).is_some_and(|matched| *matched < needed));
         let behind = matched.into_iter().filter(|(_, matched)| *matched < needed);
         let lost = behind.filter(|(member, matched)| {
             let lacks = last.saturating_sub(*matched);
-            let lag = self.members.entry(*member).or_insert_with(|| Lag { most: lacks, since: Instant::now() });
+            let lag = self.members.entry(*member).or_insert_with(|| Lag {
+                most: lacks,
+                since: Instant::now(),
+            });
             let is_worse = lacks > lag.most;
             lag.most = lag.most.max(lacks);
             is_worse && lag.since.elapsed() > PATIENCE
@@ -49,16 +55,26 @@ mod tests {
     async fn only_members_that_fall_behind_are_given_up() {
         let mut slow_followers = SlowFollowers::default();
         let mut look = |last: u64, gains: u64, falls: u64| {
-            slow_followers.look(BTreeMap::from([(1, last - gains), (2, last - falls), (3, last)]), last, last - 50)
+            slow_followers.look(
+                BTreeMap::from([(1, last - gains), (2, last - falls), (3, last)]),
+                last,
+                last - 50,
+            )
         };
         assert!(look(10_000, 5_000, 5_000).is_empty());
         for second in 1..=30 {
             advance(Duration::from_secs(1)).await;
-            assert!(look(10_000 * (second + 1), 5_000 - second, 5_000 + second).is_empty(), "{second}");
+            assert!(
+                look(10_000 * (second + 1), 5_000 - second, 5_000 + second).is_empty(),
+                "{second}"
+            );
         }
         advance(Duration::from_secs(1)).await;
         assert_eq!(look(400_000, 4_000, 9_000), [2]);
         assert!(look(400_000, 4_000, 10).is_empty(), "it has the rest");
-        assert!(look(400_000, 4_000, 9_000).is_empty(), "and falls behind again");
+        assert!(
+            look(400_000, 4_000, 9_000).is_empty(),
+            "and falls behind again"
+        );
     }
 }

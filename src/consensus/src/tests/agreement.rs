@@ -13,14 +13,20 @@ async fn every_member_takes_writes_and_linearizable_reads() {
             let value = format!("{round}-{writer}");
             let committed = cluster.at(writer).put("k", &value).await;
             assert!(cluster.at(writer).handle.status().applied >= committed.log_id.index);
-            assert_eq!(cluster.at(writer).get("k").as_deref(), Some(&*value), "a client reads its own write");
+            assert_eq!(
+                cluster.at(writer).get("k").as_deref(),
+                Some(&*value),
+                "a client reads its own write"
+            );
             for reader in [1, 2, 3] {
                 cluster.at(reader).handle.read_index(soon()).await.unwrap();
                 assert_eq!(cluster.at(reader).get("k").as_deref(), Some(&*value));
             }
         }
     }
-    let hashes: Vec<_> = [1, 2, 3].map(|member| cluster.at(member).reader.hash().unwrap()).into();
+    let hashes: Vec<_> = [1, 2, 3]
+        .map(|member| cluster.at(member).reader.hash().unwrap())
+        .into();
     assert!(hashes.iter().all(|hash| *hash == hashes[0]));
     cluster.shutdown().await;
 }
@@ -31,15 +37,30 @@ async fn a_leader_logs_nothing_that_members_cannot_carry_out_or_may_not_ask_for(
     let cluster = Cluster::calm(&[1, 2, 3]).await;
     let follower = cluster.follower().await;
     let of_the_cluster = |command| {
-        Proposal { id: 7, proposed_at_ms: 0, has_turn: false, identity: Identity::cluster(), command }.encode()
+        Proposal {
+            id: 7,
+            proposed_at_ms: 0,
+            has_turn: false,
+            identity: Identity::cluster(),
+            command,
+        }
+        .encode()
     };
     for payload in [
         vec![1; 36].into(),
         of_the_cluster(Command::Recipe(vec![255; 8].into())),
         of_the_cluster(Command::Auth(AuthCommand::Disable)),
-        of_the_cluster(Command::Put(PutRequest { key: "k".into(), ..PutRequest::default() })),
+        of_the_cluster(Command::Put(PutRequest {
+            key: "k".into(),
+            ..PutRequest::default()
+        })),
     ] {
-        let refused = cluster.at(follower).handle.propose(payload, soon()).await.unwrap_err();
+        let refused = cluster
+            .at(follower)
+            .handle
+            .propose(payload, soon())
+            .await
+            .unwrap_err();
         assert!(!refused.may_be_applied(), "{refused}");
     }
     for writer in [1, 2, 3] {

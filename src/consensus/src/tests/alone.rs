@@ -1,4 +1,5 @@
-//! A member whose cluster has a second, unreachable voter: it finds no leader, and never claims to have one.
+//! A member whose cluster has a second, unreachable voter: it finds no leader, and never claims to
+//! have one.
 
 use std::time::Duration;
 
@@ -10,8 +11,14 @@ use crate::{Config, Leadership, MemberInfo, ProposeError, ReadIndexError};
 
 fn half_of_two() -> Config {
     let mut config = config();
-    config.members.insert(MemberId::new(0xb2), MemberInfo::default());
-    Config { heartbeat: Duration::from_millis(4), election_timeout: Duration::from_millis(20), ..config }
+    config
+        .members
+        .insert(MemberId::new(0xb2), MemberInfo::default());
+    Config {
+        heartbeat: Duration::from_millis(4),
+        election_timeout: Duration::from_millis(20),
+        ..config
+    }
 }
 
 #[tokio::test]
@@ -19,15 +26,21 @@ async fn without_a_quorum_nothing_is_answered_and_the_term_stays() {
     let member = Disks::new().try_start(half_of_two()).await.unwrap();
     // Enough time for more than twenty elections.
     let deadline = Instant::now() + Duration::from_millis(400);
-    let (proposed, read) =
-        tokio::join!(member.handle.propose(put("k", "v"), deadline), member.handle.read_index(deadline));
+    let (proposed, read) = tokio::join!(
+        member.handle.propose(put("k", "v"), deadline),
+        member.handle.read_index(deadline)
+    );
     assert_eq!(proposed.unwrap_err(), ProposeError::NoLeader);
     assert_eq!(read.unwrap_err(), ReadIndexError::NoLeader);
     assert_eq!(*member.handle.leadership().borrow(), Leadership::None);
 
     let status = member.handle.status();
     assert!(!status.is_leader && status.leader.is_none());
-    assert_eq!(status.term.get(), 1, "the founding election only: an unreachable peer grants no pre-vote");
+    assert_eq!(
+        status.term.get(),
+        1,
+        "the founding election only: an unreachable peer grants no pre-vote"
+    );
     member.stop().await;
 }
 

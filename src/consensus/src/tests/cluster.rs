@@ -12,9 +12,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::wires::{Outlet, Wires};
 use super::{Disks, Member, put, soon};
-use crate::{Config, Error, Execution, Leadership, MemberChange, MemberInfo, MembersError, SimProcess, VotingRole};
+use crate::{
+    Config, Error, Execution, Leadership, MemberChange, MemberInfo, MembersError, SimProcess,
+    VotingRole,
+};
 
-/// Default election timeout, for tests that await an election. The machine may be busy for half a second.
+/// Default election timeout, for tests that await an election. The machine may be busy for half a
+/// second.
 pub(super) const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// For tests in which the leader must stay: the machine may be busy for three seconds and more.
@@ -29,13 +33,25 @@ pub(super) fn url(member: u64) -> String {
 }
 
 pub(super) fn info(member: u64) -> MemberInfo {
-    MemberInfo { name: format!("n{member}"), peer_urls: vec![url(member)], ..MemberInfo::default() }
+    MemberInfo {
+        name: format!("n{member}"),
+        peer_urls: vec![url(member)],
+        ..MemberInfo::default()
+    }
 }
 
 /// A learner that an operator adds.
 pub(super) fn learner(member: u64) -> crate::Member {
-    let info = MemberInfo { name: String::new(), voting_role: VotingRole::Learner, ..info(member) };
-    crate::Member { id: id(member), info, votes: false }
+    let info = MemberInfo {
+        name: String::new(),
+        voting_role: VotingRole::Learner,
+        ..info(member)
+    };
+    crate::Member {
+        id: id(member),
+        info,
+        votes: false,
+    }
 }
 
 pub(super) async fn until(is_so: impl Fn() -> bool) {
@@ -47,11 +63,14 @@ pub(super) async fn until(is_so: impl Fn() -> bool) {
     timeout(Duration::from_secs(20), turns_so).await.unwrap();
 }
 
-/// Runs a test that takes minutes, and fails when it takes an hour. The runtime's time must be paused.
+/// Runs a test that takes minutes, and fails when it takes an hour. The runtime's time must be
+/// paused.
 pub(super) async fn in_virtual_time(test: impl AsyncFnOnce(Execution)) {
     let execution = Execution::Inline(Arc::new(|| sleep(Duration::from_millis(1)).boxed()));
     let process = SimProcess::new(1);
-    timeout(Duration::from_secs(3600), process.run(test(execution))).await.unwrap();
+    timeout(Duration::from_secs(3600), process.run(test(execution)))
+        .await
+        .unwrap();
 }
 
 /// A cluster whose members can be stopped, cut off and restarted.
@@ -86,9 +105,20 @@ impl Cluster {
 
     pub(super) async fn run_by(execution: Execution, first: &[u64], snapshot_count: u64) -> Self {
         let cluster = Self::started(first, execution, CALM_ELECTION_TIMEOUT, snapshot_count).await;
-        // All founders are candidates at once, and may need another election. The test skips that wait.
-        while timeout(Duration::from_secs(1), cluster.agreed()).await.is_err() {
-            cluster.at(first[0]).handle.raft.trigger().elect(true).await.unwrap();
+        // All founders are candidates at once, and may need another election. The test skips that
+        // wait.
+        while timeout(Duration::from_secs(1), cluster.agreed())
+            .await
+            .is_err()
+        {
+            cluster
+                .at(first[0])
+                .handle
+                .raft
+                .trigger()
+                .elect(true)
+                .await
+                .unwrap();
         }
         cluster
     }
@@ -99,14 +129,23 @@ impl Cluster {
             let leader = self.leader().await;
             let followed = Leadership::Follower { leader: id(leader) };
             let follows = |member: &Member| *member.handle.leadership().borrow() == followed;
-            if self.running.iter().all(|(member, running)| *member == leader || follows(running)) {
+            if self
+                .running
+                .iter()
+                .all(|(member, running)| *member == leader || follows(running))
+            {
                 return;
             }
             sleep(Duration::from_millis(5)).await;
         }
     }
 
-    async fn started(first: &[u64], execution: Execution, election_timeout: Duration, snapshot_count: u64) -> Self {
+    async fn started(
+        first: &[u64],
+        execution: Execution,
+        election_timeout: Duration,
+        snapshot_count: u64,
+    ) -> Self {
         let mut cluster = Self {
             wires: Wires::default(),
             first: first.to_vec(),
@@ -136,15 +175,28 @@ impl Cluster {
             ..Disks::new()
         });
         let is_first = self.first.contains(&member);
-        let members = self.first.iter().filter(|_| is_first).map(|member| (id(*member), info(*member))).collect();
+        let members = self
+            .first
+            .iter()
+            .filter(|_| is_first)
+            .map(|member| (id(*member), info(*member)))
+            .collect();
         let config = Config {
-            others: self.first.iter().filter(|other| **other != member).map(|other| vec![url(*other)]).collect(),
+            others: self
+                .first
+                .iter()
+                .filter(|other| **other != member)
+                .map(|other| vec![url(*other)])
+                .collect(),
             election_timeout: self.election_timeout,
             heartbeat: ELECTION_TIMEOUT / 10,
             snapshot_count: self.snapshot_count,
             ..Config::new(model::ClusterId::new(0xc1), id(member), members)
         };
-        let outlet = Outlet { wires: self.wires.clone(), own_url: url(member) };
+        let outlet = Outlet {
+            wires: self.wires.clone(),
+            own_url: url(member),
+        };
         disks.try_start_at(config, self.options, outlet).await
     }
 
@@ -169,16 +221,26 @@ impl Cluster {
     pub(super) async fn announce(&self, member: u64) {
         let client_urls = vec![format!("http://client-of-{member}")];
         let newest_level = Level::NEWEST;
-        let change = MemberChange::Describe { id: id(member), name: format!("n{member}"), client_urls, newest_level };
+        let change = MemberChange::Describe {
+            id: id(member),
+            name: format!("n{member}"),
+            client_urls,
+            newest_level,
+        };
         self.change_members(member, change).await;
     }
 
-    /// Changes the membership with retries, as a client would: on a busy machine a member may have missed a heartbeat,
-    /// or not yet be in sync.
+    /// Changes the membership with retries, as a client would: on a busy machine a member may have
+    /// missed a heartbeat, or not yet be in sync.
     pub(super) async fn change_members(&self, by: u64, change: MemberChange) -> Vec<crate::Member> {
         let changed = async {
             loop {
-                match self.at(by).handle.change_members(change.clone(), soon()).await {
+                match self
+                    .at(by)
+                    .handle
+                    .change_members(change.clone(), soon())
+                    .await
+                {
                     Err(MembersError::Unhealthy | MembersError::LearnerNotReady) => {
                         sleep(Duration::from_millis(5)).await
                     }
@@ -190,8 +252,12 @@ impl Cluster {
     }
 
     pub(super) fn leader_among(&self, members: &[u64]) -> Option<u64> {
-        let leads =
-            |member: &&u64| matches!(*self.at(**member).handle.leadership().borrow(), Leadership::Leader { .. });
+        let leads = |member: &&u64| {
+            matches!(
+                *self.at(**member).handle.leadership().borrow(),
+                Leadership::Leader { .. }
+            )
+        };
         members.iter().find(leads).copied()
     }
 
@@ -199,8 +265,12 @@ impl Cluster {
     pub(super) async fn leader(&self) -> u64 {
         let found = async {
             loop {
-                let leads =
-                    |member: &&Member| matches!(*member.handle.leadership().borrow(), Leadership::Leader { .. });
+                let leads = |member: &&Member| {
+                    matches!(
+                        *member.handle.leadership().borrow(),
+                        Leadership::Leader { .. }
+                    )
+                };
                 if let Some((leader, _)) = self.running.iter().find(|(_, member)| leads(member)) {
                     return *leader;
                 }
@@ -210,13 +280,18 @@ impl Cluster {
         timeout(Duration::from_secs(20), found).await.unwrap()
     }
 
-    /// Makes a leader hand over, until it follows the next one. A leader without recent answers refuses, and its
-    /// announcement expires soon. Then a third member may lead, which is asked next.
+    /// Makes a leader hand over, until it follows the next one. A leader without recent answers
+    /// refuses, and its announcement expires soon. Then a third member may lead, which is asked
+    /// next.
     pub(super) async fn move_leader(&self, from: u64, to: u64) {
         let moved = async {
-            while *self.at(from).handle.leadership().borrow() != (Leadership::Follower { leader: id(to) }) {
+            while *self.at(from).handle.leadership().borrow()
+                != (Leadership::Follower { leader: id(to) })
+            {
                 let leader = &self.at(self.leader().await).handle;
-                let _ = leader.move_leader(id(to), Instant::now() + Duration::from_secs(2)).await;
+                let _ = leader
+                    .move_leader(id(to), Instant::now() + Duration::from_secs(2))
+                    .await;
                 sleep(Duration::from_millis(5)).await;
             }
         };
@@ -225,19 +300,27 @@ impl Cluster {
 
     pub(super) async fn follower(&self) -> u64 {
         let leader = self.leader().await;
-        *self.running.keys().find(|member| **member != leader).unwrap()
+        *self
+            .running
+            .keys()
+            .find(|member| **member != leader)
+            .unwrap()
     }
 
     /// Writes more than the log keeps behind a snapshot.
     pub(super) async fn write_more_than_logs_keep(&self, member: u64, round: u64) {
         let before = self.at(member).handle.status().last;
         self.write_much(member, round).await;
-        // Logs are purged after a flush, which may take longer than the writes. Each further write allows another
-        // flush. A member keeps its log longer while it sends a snapshot, or for a slow member.
+        // Logs are purged after a flush, which may take longer than the writes. Each further write
+        // allows another flush. A member keeps its log longer while it sends a snapshot, or for a
+        // slow member.
         let deadline = soon();
         while self.purged(member) <= before.get() {
             let purged = self.purged(member);
-            assert!(Instant::now() < deadline, "the log of {member} is not purged up to {before:?}, but to {purged}");
+            assert!(
+                Instant::now() < deadline,
+                "the log of {member} is not purged up to {before:?}, but to {purged}"
+            );
             self.at(member).put("k0", &format!("{round}-more")).await;
         }
     }
@@ -246,15 +329,32 @@ impl Cluster {
     pub(super) async fn write_much(&self, member: u64, round: u64) {
         let writes = (0..crate::CATCH_UP_ENTRIES + 3_000).map(|n| {
             let handle = self.at(member).handle.clone();
-            async move { handle.propose(put(&format!("k{}", n % 500), &format!("{round}-{n}")), soon()).await.unwrap() }
+            async move {
+                handle
+                    .propose(
+                        put(&format!("k{}", n % 500), &format!("{round}-{n}")),
+                        soon(),
+                    )
+                    .await
+                    .unwrap()
+            }
         });
-        futures::StreamExt::collect::<Vec<_>>(futures::StreamExt::buffer_unordered(futures::stream::iter(writes), 256))
-            .await;
+        futures::StreamExt::collect::<Vec<_>>(futures::StreamExt::buffer_unordered(
+            futures::stream::iter(writes),
+            256,
+        ))
+        .await;
     }
 
     /// The index up to which a member has purged its log.
     pub(super) fn purged(&self, member: u64) -> u64 {
-        self.at(member).handle.raft.data_metrics().borrow_watched().purged.map_or(0, |purged| purged.index)
+        self.at(member)
+            .handle
+            .raft
+            .data_metrics()
+            .borrow_watched()
+            .purged
+            .map_or(0, |purged| purged.index)
     }
 
     /// Returns when a member has applied the entries of another one.
@@ -273,7 +373,10 @@ impl Cluster {
             let faults = member.faults.clone();
             member.tasks.shutdown().await.unwrap();
             let faults = faults.lock();
-            assert!(faults.iter().all(|fault| matches!(fault, Error::Removed)), "{faults:?}");
+            assert!(
+                faults.iter().all(|fault| matches!(fault, Error::Removed)),
+                "{faults:?}"
+            );
         }
     }
 }

@@ -35,11 +35,29 @@ async fn one_member_of_a_lost_cluster_goes_on_with_all_that_it_had() {
     let log = disks.log().open().unwrap();
     let others = log.other_voters().unwrap();
     assert_eq!((others.peer_urls.len(), others.majority), (2, 1));
-    let new = Disks { place: MemoryPlace::new(), ..disks.clone() };
-    let new_log = || LogPlace { dir: PathBuf::from("/member/next/wal"), ..disks.log() };
-    let identity = Owner { cluster: ClusterId::new(0xc2), member: id(9) };
-    let info = MemberInfo { name: "n9".to_owned(), peer_urls: vec![url(9)], ..MemberInfo::default() };
-    let salvaged = RecoveredState::of(&log, Arc::new(disks.place.clone()), Arc::new(new.place.clone())).unwrap();
+    let new = Disks {
+        place: MemoryPlace::new(),
+        ..disks.clone()
+    };
+    let new_log = || LogPlace {
+        dir: PathBuf::from("/member/next/wal"),
+        ..disks.log()
+    };
+    let identity = Owner {
+        cluster: ClusterId::new(0xc2),
+        member: id(9),
+    };
+    let info = MemberInfo {
+        name: "n9".to_owned(),
+        peer_urls: vec![url(9)],
+        ..MemberInfo::default()
+    };
+    let salvaged = RecoveredState::of(
+        &log,
+        Arc::new(disks.place.clone()),
+        Arc::new(new.place.clone()),
+    )
+    .unwrap();
     assert!(salvaged.export().unwrap().applied().is_some());
     salvaged.succeed(new_log(), identity, info, 7).unwrap();
 
@@ -47,26 +65,58 @@ async fn one_member_of_a_lost_cluster_goes_on_with_all_that_it_had() {
     let member = new.try_start_on(new_log(), config).await.unwrap();
     member.put("k", "alone").await;
     assert_eq!(member.get("uncommitted").as_deref(), Some("v"));
-    assert_eq!(member.handle.members().iter().map(|member| member.id).collect::<Vec<_>>(), [id(9)]);
-    assert!(member.reader.revision().get() > revision + 1_000_000_000, "no revision comes back");
+    assert_eq!(
+        member
+            .handle
+            .members()
+            .iter()
+            .map(|member| member.id)
+            .collect::<Vec<_>>(),
+        [id(9)]
+    );
+    assert!(
+        member.reader.revision().get() > revision + 1_000_000_000,
+        "no revision comes back"
+    );
     let succession = &member.reader.successions().unwrap()[0];
-    assert_eq!((succession.cluster, succession.name.as_str()), (ClusterId::new(0xc1), "n9"));
+    assert_eq!(
+        (succession.cluster, succession.name.as_str()),
+        (ClusterId::new(0xc1), "n9")
+    );
     member.stop().await;
 
     // The former data are unchanged.
-    let before = Machine::open(Arc::new(disks.place.clone()), state::Options::default()).unwrap().reader();
+    let before = Machine::open(Arc::new(disks.place.clone()), state::Options::default())
+        .unwrap()
+        .reader();
     assert_eq!(before.revision(), Revision::new(revision));
     let key = KeyRange::Single("uncommitted".into());
-    assert!(before.range(&RangeRequest::new(key)).unwrap().kvs.is_empty());
+    assert!(
+        before
+            .range(&RangeRequest::new(key))
+            .unwrap()
+            .kvs
+            .is_empty()
+    );
 }
 
 /// Appends a write to the log of a stopped member.
 fn add_uncommitted(disks: &Disks) {
-    let LogPlace { fs, dir, options, execution: _ } = disks.log();
+    let LogPlace {
+        fs,
+        dir,
+        options,
+        execution: _,
+    } = disks.log();
     let (mut log, recovered) = wal::Log::open(fs, &dir, options).unwrap();
     let last = recovered.last.unwrap();
     let payload = [&[1_u8][..], &put("uncommitted", "v")].concat().into();
-    log.append(&wal::Entry { term: last.term, index: last.index + 1, payload }).unwrap();
+    log.append(&wal::Entry {
+        term: last.term,
+        index: last.index + 1,
+        payload,
+    })
+    .unwrap();
     log.flush().unwrap();
 }
 
@@ -75,10 +125,23 @@ struct Successor;
 
 impl Peer for Successor {
     fn probe(&self, _timeout: Duration) -> Answer<ProbeResponse> {
-        let last = LogId { term: Term::new(100), index: LogIndex::new(100) };
-        let succession = Succession { cluster: ClusterId::new(0xc1), last, time_ms: 0, name: "n3".to_owned() };
+        let last = LogId {
+            term: Term::new(100),
+            index: LogIndex::new(100),
+        };
+        let succession = Succession {
+            cluster: ClusterId::new(0xc1),
+            last,
+            time_ms: 0,
+            name: "n3".to_owned(),
+        };
         let succeeded = vec![frames::succession(&succession)];
-        future::ready(Ok(ProbeResponse { cluster_id: 0xc2, succeeded, ..ProbeResponse::default() })).boxed()
+        future::ready(Ok(ProbeResponse {
+            cluster_id: 0xc2,
+            succeeded,
+            ..ProbeResponse::default()
+        }))
+        .boxed()
     }
 }
 

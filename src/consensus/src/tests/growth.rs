@@ -1,5 +1,5 @@
-//! Clusters that change their size: one member becomes three, as etcd's users do it (add a member, then start it); and
-//! five members shrink and grow automatically.
+//! Clusters that change their size: one member becomes three, as etcd's users do it (add a member,
+//! then start it); and five members shrink and grow automatically.
 
 use std::time::Duration;
 
@@ -11,8 +11,16 @@ use super::soon;
 use crate::{Member, MemberChange, MemberInfo, MembersError, VotingRole};
 
 fn add(member: u64) -> MemberChange {
-    let info = MemberInfo { peer_urls: vec![url(member)], voting_role: VotingRole::Voter, ..MemberInfo::default() };
-    MemberChange::Add(Member { id: id(member), info, votes: false })
+    let info = MemberInfo {
+        peer_urls: vec![url(member)],
+        voting_role: VotingRole::Voter,
+        ..MemberInfo::default()
+    };
+    MemberChange::Add(Member {
+        id: id(member),
+        info,
+        votes: false,
+    })
 }
 
 /// Announces a started member, and returns when it has its vote.
@@ -32,12 +40,13 @@ async fn arrive(cluster: &Cluster, member: u64) {
     timeout(Duration::from_secs(20), votes).await.unwrap();
 }
 
-/// An added member gets its vote when it is running. Until then two of the three earlier members continue without it,
-/// and it can still learn that it was added.
+/// An added member gets its vote when it is running. Until then two of the three earlier members
+/// continue without it, and it can still learn that it was added.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_that_is_on_its_way_costs_no_majority_when_another_dies() {
     let mut cluster = Cluster::calm(&[1, 2, 3]).await;
-    let (leader, dead) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let dead = cluster.follower().await;
     cluster.change_members(leader, add(4)).await;
     cluster.wires.cut(&url(dead));
     cluster.at(leader).put("k", "v").await;
@@ -73,8 +82,8 @@ async fn a_cluster_of_one_serves_while_its_second_member_is_on_the_way() {
     cluster.shutdown().await;
 }
 
-/// Two members that are absent for long lose their votes, so that one of the other three may fail. When they return,
-/// they get votes again.
+/// Two members that are absent for long lose their votes, so that one of the other three may fail.
+/// When they return, they get votes again.
 #[tokio::test(start_paused = true)]
 async fn votes_follow_members_that_go_for_long_and_return() {
     in_virtual_time(async |execution| {

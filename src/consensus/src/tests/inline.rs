@@ -1,4 +1,5 @@
-//! A member without threads of its own, as in simulations: virtual time, and a simulated duration of disk writes.
+//! A member without threads of its own, as in simulations: virtual time, and a simulated duration
+//! of disk writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,10 @@ const FSYNC: Duration = Duration::from_millis(40);
 /// A member that leads, and its simulated process.
 async fn start(disks: &Disks) -> (Member, SimProcess) {
     let process = SimProcess::new(1);
-    let disks = Disks { execution: Execution::Inline(Arc::new(|| sleep(FSYNC).boxed())), ..disks.clone() };
+    let disks = Disks {
+        execution: Execution::Inline(Arc::new(|| sleep(FSYNC).boxed())),
+        ..disks.clone()
+    };
     let member = process.run(disks.start()).await;
     member.handle.read_index(soon()).await.unwrap();
     (member, process)
@@ -26,7 +30,10 @@ async fn a_write_takes_as_long_as_the_disk() {
     let before = Instant::now();
     member.put("k", "v").await;
     let took = before.elapsed();
-    assert!((FSYNC..FSYNC + Duration::from_millis(5)).contains(&took), "{took:?}");
+    assert!(
+        (FSYNC..FSYNC + Duration::from_millis(5)).contains(&took),
+        "{took:?}"
+    );
     member.stop().await;
 }
 

@@ -29,8 +29,14 @@ fn cluster_id(members: &[MemberId]) -> ClusterId {
 fn newcomer(number: u64, listed: &[u64]) -> NewMember {
     let others = listed.iter().filter(|other| **other != number);
     NewMember {
-        info: MemberInfo { name: format!("n{number}"), peer_urls: vec![url(number)], ..MemberInfo::default() },
-        others: others.map(|other| (format!("n{other}"), vec![url(*other)])).collect(),
+        info: MemberInfo {
+            name: format!("n{number}"),
+            peer_urls: vec![url(number)],
+            ..MemberInfo::default()
+        },
+        others: others
+            .map(|other| (format!("n{other}"), vec![url(*other)]))
+            .collect(),
         token: String::new(),
         joins_only: None,
         listens_for: Duration::ZERO,
@@ -40,15 +46,23 @@ fn newcomer(number: u64, listed: &[u64]) -> NewMember {
 
 /// Starts a member on an empty disk, with these others in its settings.
 async fn start(wires: &Wires, disks: &Disks, number: u64, listed: &[u64]) -> Member {
-    let outlet = Outlet { wires: wires.clone(), own_url: url(number) };
+    let outlet = Outlet {
+        wires: wires.clone(),
+        own_url: url(number),
+    };
     let plug = (wires.clone(), url(number));
     let serve: Serve = Arc::new(move |peer| plug.0.plug(&plug.1, peer));
     let log = disks.log().open().unwrap();
-    let found = find_cluster(&log, &newcomer(number, listed), &outlet, &serve).await.unwrap();
+    let found = find_cluster(&log, &newcomer(number, listed), &outlet, &serve)
+        .await
+        .unwrap();
     drop(log);
     let Bootstrap { identity, members } = found;
     let config = Config::new(identity.cluster, identity.member, members);
-    let member = disks.try_start_at(config, state::Options::default(), outlet).await.unwrap();
+    let member = disks
+        .try_start_at(config, state::Options::default(), outlet)
+        .await
+        .unwrap();
     serve(member.peer.clone());
     member
 }
@@ -68,12 +82,24 @@ async fn until(is_so: impl Fn() -> bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn empty_members_found_one_cluster_and_a_lost_disk_is_replaced() {
-    let (wires, listed) = (Wires::default(), [1, 2, 3]);
+    let wires = Wires::default();
+    let listed = [1, 2, 3];
     let disks = listed.map(|_| Disks::new());
-    let started = listed.iter().zip(&disks).map(|(number, disks)| start(&wires, disks, *number, &listed));
+    let started = listed
+        .iter()
+        .zip(&disks)
+        .map(|(number, disks)| start(&wires, disks, *number, &listed));
     let mut members = join_all(started).await;
     members[0].put("k", "v").await;
-    assert_eq!(members[0].handle.members().iter().filter(|member| member.votes).count(), 3);
+    assert_eq!(
+        members[0]
+            .handle
+            .members()
+            .iter()
+            .filter(|member| member.votes)
+            .count(),
+        3
+    );
 
     let lost = members.pop().unwrap();
     let former = own_id(&lost);
@@ -81,7 +107,12 @@ async fn empty_members_found_one_cluster_and_a_lost_disk_is_replaced() {
     let back = start(&wires, &Disks::new(), 3, &listed).await;
     assert_ne!(own_id(&back), former, "an id belongs to one disk");
     until(|| back.get("k").as_deref() == Some("v") && back.handle.has_vote()).await;
-    let names: Vec<_> = back.handle.members().into_iter().map(|member| member.info.name).collect();
+    let names: Vec<_> = back
+        .handle
+        .members()
+        .into_iter()
+        .map(|member| member.info.name)
+        .collect();
     assert_eq!(names.len(), 3, "{names:?}");
     members.push(back);
     for member in members {
@@ -96,9 +127,17 @@ async fn a_single_member_founds_its_cluster_without_asking_and_others_join() {
     first.put("k", "v").await;
     let second = start(&wires, &Disks::new(), 2, &[1, 2]).await;
     until(|| second.get("k").as_deref() == Some("v")).await;
-    assert!(!second.handle.has_vote() && !second.handle.is_learner(), "two voters would bear no failure");
+    assert!(
+        !second.handle.has_vote() && !second.handle.is_learner(),
+        "two voters would bear no failure"
+    );
     let third = start(&wires, &Disks::new(), 3, &[1, 2, 3]).await;
-    until(|| [&first, &second, &third].iter().all(|member| member.handle.has_vote())).await;
+    until(|| {
+        [&first, &second, &third]
+            .iter()
+            .all(|member| member.handle.has_vote())
+    })
+    .await;
     for member in [first, second, third] {
         member.stop().await;
     }
@@ -113,12 +152,16 @@ struct Successive {
 
 impl Peer for Successive {
     fn probe(&self, _timeout: Duration) -> Answer<ProbeResponse> {
-        let (turn, first_answers) = (self.asked.fetch_add(1, Ordering::Relaxed), Arc::clone(&self.first_answers));
+        let turn = self.asked.fetch_add(1, Ordering::Relaxed);
+        let first_answers = Arc::clone(&self.first_answers);
         async move {
             if turn == 0 {
                 first_answers.notified().await;
             }
-            Ok(ProbeResponse { member_id: [8, 9][turn], ..ProbeResponse::default() })
+            Ok(ProbeResponse {
+                member_id: [8, 9][turn],
+                ..ProbeResponse::default()
+            })
         }
         .boxed()
     }
@@ -127,20 +170,36 @@ impl Peer for Successive {
 /// The answer to the call back shows the member of that moment, not the present one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_is_not_admitted_in_place_of_one_that_came_after_it() {
-    let (wires, found) = (Wires::default(), Arc::new(Successive::default()));
+    let wires = Wires::default();
+    let found = Arc::new(Successive::default());
     let leader = start(&wires, &Disks::new(), 1, &[1]).await;
     leader.put("k", "v").await;
     wires.plug(&url(3), found.clone());
     let admit = |id| {
-        let member = crate::Member { id: MemberId::new(id), info: newcomer(3, &[1, 3]).info, votes: true };
-        leader.handle.admit_member(Applicant { member, token: String::new() }, soon())
+        let member = crate::Member {
+            id: MemberId::new(id),
+            info: newcomer(3, &[1, 3]).info,
+            votes: true,
+        };
+        leader.handle.admit_member(
+            Applicant {
+                member,
+                token: String::new(),
+            },
+            soon(),
+        )
     };
     let mut early = Box::pin(admit(8));
     assert!(futures::poll!(&mut early).is_pending());
     admit(9).await.unwrap();
     found.first_answers.notify_one();
     assert!(early.await.is_err());
-    let ids: Vec<_> = leader.handle.members().into_iter().map(|member| member.id).collect();
+    let ids: Vec<_> = leader
+        .handle
+        .members()
+        .into_iter()
+        .map(|member| member.id)
+        .collect();
     assert!(ids.contains(&MemberId::new(9)) && ids.len() == 2, "{ids:?}");
     leader.stop().await;
 }
@@ -150,19 +209,36 @@ struct Founded(u64, [u64; 2]);
 
 impl Peer for Founded {
     fn probe(&self, _timeout: Duration) -> Answer<ProbeResponse> {
-        let info = |id| MemberInfo { name: format!("n{id}"), peer_urls: vec![url(id)], ..MemberInfo::default() };
-        let member = |id| frames::member(&crate::Member { id: MemberId::new(id), info: info(id), votes: true });
+        let info = |id| MemberInfo {
+            name: format!("n{id}"),
+            peer_urls: vec![url(id)],
+            ..MemberInfo::default()
+        };
+        let member = |id| {
+            frames::member(&crate::Member {
+                id: MemberId::new(id),
+                info: info(id),
+                votes: true,
+            })
+        };
         let members = self.1.map(member).into();
         let membership_log_id = Some(frames::log_id(log_id(0, 0)));
-        let answer = ProbeResponse { cluster_id: self.0, members, membership_log_id, ..ProbeResponse::default() };
+        let answer = ProbeResponse {
+            cluster_id: self.0,
+            members,
+            membership_log_id,
+            ..ProbeResponse::default()
+        };
         future::ready(Ok(answer)).boxed()
     }
 }
 
-/// One of the others had another list in its settings, and has founded a cluster that can never have a leader.
+/// One of the others had another list in its settings, and has founded a cluster that can never
+/// have a leader.
 #[tokio::test]
 async fn of_two_clusters_without_a_leader_a_member_takes_its_place_in_the_one_that_counts_on_it() {
-    let (wires, disks) = (Wires::default(), Disks::new());
+    let wires = Wires::default();
+    let disks = Disks::new();
     let serve: Serve = Arc::new(|_peer| {});
     let place = disks.log();
     member_id_file::write(&*place.fs, &place.dir, MemberId::new(2)).unwrap();
@@ -172,32 +248,66 @@ async fn of_two_clusters_without_a_leader_a_member_takes_its_place_in_the_one_th
         }
         let log = disks.log().open().unwrap();
         let newcomer = newcomer(2, &[1, 2, 3]);
-        let found = timeout(Duration::from_secs(20), find_cluster(&log, &newcomer, &wires, &serve));
+        let found = timeout(
+            Duration::from_secs(20),
+            find_cluster(&log, &newcomer, &wires, &serve),
+        );
         let founding = found.await.expect("a place").unwrap();
-        assert!(founding.members.contains_key(&MemberId::new(2)), "{founding:?}");
+        assert!(
+            founding.members.contains_key(&MemberId::new(2)),
+            "{founding:?}"
+        );
     }
 }
 
-/// The settings name no other member, as after a cluster has grown. Time is virtual, because the test waits for the
-/// pauses of the search.
+/// The settings name no other member, as after a cluster has grown. Time is virtual, because the
+/// test waits for the pauses of the search.
 #[tokio::test(start_paused = true)]
 async fn a_member_without_data_founds_no_cluster_while_members_of_another_one_call_it() {
-    let (wires, disks) = (Wires::default(), Disks::new());
+    let wires = Wires::default();
+    let disks = Disks::new();
     let plug = wires.clone();
     let serve: Serve = Arc::new(move |peer| plug.plug(&url(1), peer));
     let log = disks.log().open().unwrap();
-    let newcomer = NewMember { listens_for: Duration::from_millis(500), ..newcomer(1, &[1]) };
+    let newcomer = NewMember {
+        listens_for: Duration::from_millis(500),
+        ..newcomer(1, &[1])
+    };
     let mut found = Box::pin(find_cluster(&log, &newcomer, &wires, &serve));
     let called = wires.dial(&[url(1)]);
     for _ in 0..100 {
-        assert!(timeout(Duration::from_millis(300), &mut found).await.is_err(), "it has founded a cluster");
-        let header = Some(Header { cluster_id: 7, from: 2, to: 3, version: 0 });
-        let request = pb::AppendRequest { header, ..pb::AppendRequest::default() };
-        assert!(called.heartbeat(request, Duration::from_secs(1)).await.is_err());
+        assert!(
+            timeout(Duration::from_millis(300), &mut found)
+                .await
+                .is_err(),
+            "it has founded a cluster"
+        );
+        let header = Some(Header {
+            cluster_id: 7,
+            from: 2,
+            to: 3,
+            version: 0,
+        });
+        let request = pb::AppendRequest {
+            header,
+            ..pb::AppendRequest::default()
+        };
+        assert!(
+            called
+                .heartbeat(request, Duration::from_secs(1))
+                .await
+                .is_err()
+        );
         let answer = called.probe(Duration::from_secs(1)).await.unwrap();
-        assert!(!answer.members[0].votes, "others must not found one with it either");
+        assert!(
+            !answer.members[0].votes,
+            "others must not found one with it either"
+        );
     }
-    let founding = timeout(Duration::from_secs(20), found).await.expect("no member calls any more").unwrap();
+    let founding = timeout(Duration::from_secs(20), found)
+        .await
+        .expect("no member calls any more")
+        .unwrap();
     assert_eq!(founding.members.len(), 1);
 }
 
@@ -205,21 +315,44 @@ async fn a_member_without_data_founds_no_cluster_while_members_of_another_one_ca
 #[tokio::test(start_paused = true)]
 async fn members_with_different_tokens_found_no_cluster_together() {
     let searches = |token_of_second: &str| {
-        let (wires, tokens) = (Wires::default(), ["", token_of_second].map(str::to_owned));
+        let wires = Wires::default();
+        let tokens = ["", token_of_second].map(str::to_owned);
         let search = |number: u64, token: String| {
-            let (wires, own_url) = (wires.clone(), url(number));
+            let wires = wires.clone();
+            let own_url = url(number);
             async move {
-                let (log, plug) = (Disks::new().log().open().unwrap(), wires.clone());
+                let log = Disks::new().log().open().unwrap();
+                let plug = wires.clone();
                 let serve: Serve = Arc::new(move |peer| plug.plug(&own_url, peer));
-                find_cluster(&log, &NewMember { token, ..newcomer(number, &[1, 2]) }, &wires, &serve).await.unwrap()
+                find_cluster(
+                    &log,
+                    &NewMember {
+                        token,
+                        ..newcomer(number, &[1, 2])
+                    },
+                    &wires,
+                    &serve,
+                )
+                .await
+                .unwrap()
             }
         };
         let [first, second] = tokens;
-        // The first one that founds the cluster cannot answer for it here, so the other one goes on searching.
-        timeout(Duration::from_secs(60), future::select(Box::pin(search(1, first)), Box::pin(search(2, second))))
+        // The first one that founds the cluster cannot answer for it here, so the other one goes on
+        // searching.
+        timeout(
+            Duration::from_secs(60),
+            future::select(Box::pin(search(1, first)), Box::pin(search(2, second))),
+        )
     };
-    assert!(searches("another").await.is_err(), "they have founded a cluster");
-    assert!(searches("").await.is_ok(), "the same without the difference");
+    assert!(
+        searches("another").await.is_err(),
+        "they have founded a cluster"
+    );
+    assert!(
+        searches("").await.is_ok(),
+        "the same without the difference"
+    );
 }
 
 /// A member of a cluster at the next level.
@@ -228,7 +361,12 @@ struct Ahead;
 impl Peer for Ahead {
     fn probe(&self, _timeout: Duration) -> Answer<ProbeResponse> {
         let version = Level::NEWEST.next().get();
-        future::ready(Ok(ProbeResponse { cluster_id: 1, version, ..ProbeResponse::default() })).boxed()
+        future::ready(Ok(ProbeResponse {
+            cluster_id: 1,
+            version,
+            ..ProbeResponse::default()
+        }))
+        .boxed()
     }
 }
 
@@ -239,5 +377,8 @@ async fn a_member_does_not_join_a_cluster_at_a_level_that_its_build_does_not_sup
     wires.plug(&url(1), Arc::new(Ahead));
     let log = Disks::new().log().open().unwrap();
     let refused = find_cluster(&log, &newcomer(2, &[1, 2]), &wires, &serve).await;
-    assert!(matches!(refused, Err(Error::UnsupportedLevel(_))), "{refused:?}");
+    assert!(
+        matches!(refused, Err(Error::UnsupportedLevel(_))),
+        "{refused:?}"
+    );
 }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::cluster::{CALM_ELECTION_TIMEOUT, Cluster, ELECTION_TIMEOUT, id, in_virtual_time, until, url};
+use super::cluster::{
+    CALM_ELECTION_TIMEOUT, Cluster, ELECTION_TIMEOUT, id, in_virtual_time, until, url,
+};
 use super::{put, soon};
 use crate::{Leadership, ProposeError, ReadIndexError, TransferError};
 
@@ -23,21 +25,36 @@ async fn another_leads_when_the_leader_is_gone_and_it_catches_up_when_it_is_back
     cluster.shutdown().await;
 }
 
-/// A member that lacks acknowledged entries is not elected, even if the only other remaining voter would prefer it.
+/// A member that lacks acknowledged entries is not elected, even if the only other remaining voter
+/// would prefer it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k24_a_member_without_all_acknowledged_entries_never_leads() {
     let cluster = Cluster::of(&[1, 2, 3]).await;
     for round in 0..6 {
         let leader = cluster.leader().await;
-        let others: Vec<u64> = [1, 2, 3].into_iter().filter(|member| *member != leader).collect();
-        let (behind, ahead) = (others[round % 2], others[(round + 1) % 2]);
+        let others: Vec<u64> = [1, 2, 3]
+            .into_iter()
+            .filter(|member| *member != leader)
+            .collect();
+        let behind = others[round % 2];
+        let ahead = others[(round + 1) % 2];
         cluster.wires.cut(&url(behind));
         cluster.at(leader).put("k", &round.to_string()).await;
         cluster.wires.cut(&url(leader));
         cluster.wires.mend(&url(behind));
         let mut leads = cluster.at(leader).handle.leadership();
-        timeout(Duration::from_secs(20), leads.wait_for(|now| *now == Leadership::None)).await.unwrap().unwrap();
-        assert_eq!(cluster.leader().await, ahead, "{behind} lacks the last write");
+        timeout(
+            Duration::from_secs(20),
+            leads.wait_for(|now| *now == Leadership::None),
+        )
+        .await
+        .unwrap()
+        .unwrap();
+        assert_eq!(
+            cluster.leader().await,
+            ahead,
+            "{behind} lacks the last write"
+        );
         assert_eq!(cluster.at(ahead).get("k"), Some(round.to_string()));
         cluster.wires.mend(&url(leader));
         cluster.caught_up(leader, ahead).await;
@@ -46,7 +63,8 @@ async fn k24_a_member_without_all_acknowledged_entries_never_leads() {
     cluster.shutdown().await;
 }
 
-/// No leader has reported to the first one which entries are committed, and it votes like any other member.
+/// No leader has reported to the first one which entries are committed, and it votes like any other
+/// member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_first_leader_of_two_votes_for_the_next_and_is_elected_again() {
     let cluster = Cluster::calm(&[1, 2]).await;
@@ -66,7 +84,8 @@ async fn the_first_leader_of_two_votes_for_the_next_and_is_elected_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_cut_off_keeps_no_writes_from_the_next() {
     let cluster = Cluster::of(&[1, 2, 3]).await;
-    let (old, writer) = (cluster.leader().await, cluster.follower().await);
+    let old = cluster.leader().await;
+    let writer = cluster.follower().await;
     let next = 6 - old - writer;
     // The writer lacks one entry, so that it is not elected itself.
     cluster.wires.starve(&url(writer));
@@ -79,27 +98,35 @@ async fn a_leader_that_is_cut_off_keeps_no_writes_from_the_next() {
         until(|| cluster.at(old).handle.status().last > last).await;
     }
     cluster.wires.cut(&url(old));
-    [writer, next].iter().for_each(|member| cluster.wires.feed(&url(*member)));
+    [writer, next]
+        .iter()
+        .for_each(|member| cluster.wires.feed(&url(*member)));
     // The four calls to the old leader have twice that timeout.
-    timeout(Duration::from_secs(10), cluster.at(writer).put("k", "1")).await.unwrap();
+    timeout(Duration::from_secs(10), cluster.at(writer).put("k", "1"))
+        .await
+        .unwrap();
     until(|| cluster.leader_among(&[writer, next]) == Some(next)).await;
     cluster.wires.mend(&url(old));
     cluster.shutdown().await;
 }
 
-/// A member whose state finds no space stops applying at some point. It reports that, and if it is elected
-/// nevertheless, it hands over.
+/// A member whose state finds no space stops applying at some point. It reports that, and if it is
+/// elected nevertheless, it hands over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k28_a_leader_that_cannot_apply_for_lack_of_space_hands_over() {
     let mut cluster = Cluster::calm(&[1, 2, 3]).await;
-    let (leader, full) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let full = cluster.follower().await;
     cluster.stop(full).await;
     let storage = cluster.exchange_store(full);
-    cluster.options = state::Options { flush_bytes: 20_000 };
+    cluster.options = state::Options {
+        flush_bytes: 20_000,
+    };
     storage.limit(0);
     cluster.start(full).await;
     let handle = cluster.at(full).handle.clone();
-    // The first entries begin a flush, which fails. The others fill the memory, so the member applies no further entry.
+    // The first entries begin a flush, which fails. The others fill the memory, so the member
+    // applies no further entry.
     for batch in 0..2 {
         for n in 0..500 {
             cluster.at(leader).put(&format!("k{batch}-{n}"), "v").await;
@@ -111,15 +138,30 @@ async fn k28_a_leader_that_cannot_apply_for_lack_of_space_hands_over() {
     // The leader's announcement to the next one expires soon.
     let taken_over = async {
         while !handle.is_followed() {
-            let _ = cluster.at(leader).handle.raft.trigger().transfer_leader(full).await;
+            let _ = cluster
+                .at(leader)
+                .handle
+                .raft
+                .trigger()
+                .transfer_leader(full)
+                .await;
             sleep(Duration::from_millis(300)).await;
         }
     };
     timeout(Duration::from_secs(20), taken_over).await.unwrap();
-    assert_eq!(*handle.leadership().borrow(), Leadership::None, "it has not applied all entries of earlier terms");
+    assert_eq!(
+        *handle.leadership().borrow(),
+        Leadership::None,
+        "it has not applied all entries of earlier terms"
+    );
     let handed_over = async {
         while handle.status().is_leader {
-            handle.hand_over(|member| member != id(full), Instant::now() + Duration::from_secs(2)).await;
+            handle
+                .hand_over(
+                    |member| member != id(full),
+                    Instant::now() + Duration::from_secs(2),
+                )
+                .await;
             sleep(Duration::from_millis(5)).await;
         }
     };
@@ -145,12 +187,24 @@ async fn k21_a_leader_without_its_quorum_answers_nothing_and_stops_calling_itsel
         cluster.at(old).handle.read_index(soon_over),
         cluster.at(old).handle.propose(put("lost", "?"), soon_over)
     );
-    assert!(matches!(read, Err(ReadIndexError::NoLeader | ReadIndexError::Timeout)), "{read:?}");
-    assert!(matches!(write, Err(ProposeError::NoLeader | ProposeError::Timeout)), "{write:?}");
+    assert!(
+        matches!(
+            read,
+            Err(ReadIndexError::NoLeader | ReadIndexError::Timeout)
+        ),
+        "{read:?}"
+    );
+    assert!(
+        matches!(write, Err(ProposeError::NoLeader | ProposeError::Timeout)),
+        "{write:?}"
+    );
     until(|| *cluster.at(old).handle.leadership().borrow() == Leadership::None).await;
     assert!(!cluster.at(old).handle.is_confirmed_leader_in(term));
 
-    let others: Vec<u64> = [1, 2, 3].into_iter().filter(|member| *member != old).collect();
+    let others: Vec<u64> = [1, 2, 3]
+        .into_iter()
+        .filter(|member| *member != old)
+        .collect();
     until(|| cluster.leader_among(&others).is_some()).await;
     let next = cluster.leader_among(&others).unwrap();
     cluster.at(next).put("k", "2").await;
@@ -166,7 +220,8 @@ async fn k05_a_leaders_own_decision_reaches_no_other_leader_and_no_other_term() 
     let old = cluster.leader().await;
     let term = cluster.at(old).handle.term();
     let as_leader = |member: u64, key: &str| {
-        let (handle, put) = (cluster.at(member).handle.clone(), put(key, "v"));
+        let handle = cluster.at(member).handle.clone();
+        let put = put(key, "v");
         async move { handle.propose_as_leader(term, put, soon()).await }
     };
     as_leader(old, "leads").await.unwrap();
@@ -176,7 +231,12 @@ async fn k05_a_leaders_own_decision_reaches_no_other_leader_and_no_other_term() 
     cluster.wires.cut(&url(old));
     let stale = tokio::spawn(as_leader(old, "stale"));
     let others = [1, 2, 3].into_iter().filter(|member| *member != old);
-    let leads = |member: &u64| matches!(*cluster.at(*member).handle.leadership().borrow(), Leadership::Leader { .. });
+    let leads = |member: &u64| {
+        matches!(
+            *cluster.at(*member).handle.leadership().borrow(),
+            Leadership::Leader { .. }
+        )
+    };
     let elected = async {
         loop {
             if let Some(next) = others.clone().find(leads) {
@@ -190,8 +250,15 @@ async fn k05_a_leaders_own_decision_reaches_no_other_leader_and_no_other_term() 
     cluster.at(next).put("k", "1").await;
     cluster.caught_up(old, next).await;
     let refused = stale.await.unwrap();
-    assert!(matches!(refused, Err(ProposeError::LeaderChanged | ProposeError::NoLeader)), "{refused:?}");
-    // As a follower it does not forward the decision; as a leader in a later term it does not propose it.
+    assert!(
+        matches!(
+            refused,
+            Err(ProposeError::LeaderChanged | ProposeError::NoLeader)
+        ),
+        "{refused:?}"
+    );
+    // As a follower it does not forward the decision; as a leader in a later term it does not
+    // propose it.
     let follows = as_leader(old, "stale").await.unwrap_err();
     assert!(!follows.may_be_applied(), "{follows}");
     cluster.move_leader(next, old).await;
@@ -223,12 +290,19 @@ async fn k31_a_follower_that_was_cut_off_comes_back_without_an_election() {
         }
     };
     timeout(Duration::from_secs(60), during).await.unwrap();
-    assert_eq!(cluster.at(cut).handle.term(), term, "it may not raise its term");
+    assert_eq!(
+        cluster.at(cut).handle.term(),
+        term,
+        "it may not raise its term"
+    );
     cluster.wires.mend(&url(cut));
     cluster.at(leader).put("k", "after").await;
     cluster.at(cut).handle.read_index(soon()).await.unwrap();
     assert_eq!(cluster.at(cut).get("k").as_deref(), Some("after"));
-    assert_eq!((cluster.leader().await, cluster.at(leader).handle.term()), (leader, term));
+    assert_eq!(
+        (cluster.leader().await, cluster.at(leader).handle.term()),
+        (leader, term)
+    );
     cluster.shutdown().await;
 }
 
@@ -237,9 +311,19 @@ async fn the_leadership_moves_on_demand_and_before_a_leader_stops() {
     let mut cluster = Cluster::calm(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let target = cluster.follower().await;
-    assert_eq!(cluster.at(target).handle.move_leader(id(leader), soon()).await, Err(TransferError::NotLeader));
+    assert_eq!(
+        cluster
+            .at(target)
+            .handle
+            .move_leader(id(leader), soon())
+            .await,
+        Err(TransferError::NotLeader)
+    );
     until(|| cluster.at(leader).handle.is_followed()).await;
-    assert_eq!(cluster.at(leader).handle.move_leader(id(9), soon()).await, Err(TransferError::NotAVoter));
+    assert_eq!(
+        cluster.at(leader).handle.move_leader(id(9), soon()).await,
+        Err(TransferError::NotAVoter)
+    );
     cluster.move_leader(leader, target).await;
     assert_eq!(cluster.leader().await, target);
     cluster.at(leader).put("k", "1").await;
@@ -249,19 +333,30 @@ async fn the_leadership_moves_on_demand_and_before_a_leader_stops() {
     cluster.stop(target).await;
     cluster.leader().await;
     cluster.at(leader).put("k", "2").await;
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
-    assert_eq!(cluster.at(leader).handle.term().get(), term.get() + 1, "one election, which the stopping leader began");
+    assert!(
+        begun.elapsed() < Duration::from_secs(5),
+        "{:?}",
+        begun.elapsed()
+    );
+    assert_eq!(
+        cluster.at(leader).handle.term().get(),
+        term.get() + 1,
+        "one election, which the stopping leader began"
+    );
     cluster.shutdown().await;
 }
 
-/// No other member can call the leader, which calls them all. They get another leader, and the old one follows it when
-/// it can be called again.
+/// No other member can call the leader, which calls them all. They get another leader, and the old
+/// one follows it when it can be called again.
 #[tokio::test(start_paused = true)]
 async fn k25_a_leader_that_cannot_be_called_hands_over() {
     in_virtual_time(async |execution| {
         let cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
         let old = cluster.leader().await;
-        let others: Vec<u64> = [1, 2, 3].into_iter().filter(|member| *member != old).collect();
+        let others: Vec<u64> = [1, 2, 3]
+            .into_iter()
+            .filter(|member| *member != old)
+            .collect();
         cluster.wires.close_port(&url(old));
         while cluster.leader_among(&others).is_none() {
             sleep(Duration::from_secs(1)).await;
@@ -289,7 +384,8 @@ async fn k25_a_leader_that_cannot_be_called_hands_over() {
 async fn k25_a_leader_whose_successor_cannot_take_over_is_elected_again() {
     in_virtual_time(async |execution| {
         let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
-        let (leader, target) = (cluster.leader().await, cluster.follower().await);
+        let leader = cluster.leader().await;
+        let target = cluster.follower().await;
         cluster.stop(6 - leader - target).await;
         cluster.wires.close_port(&url(leader));
         let handle = cluster.at(leader).handle.clone();
@@ -307,7 +403,11 @@ async fn k25_a_leader_whose_successor_cannot_take_over_is_elected_again() {
 async fn the_leadership_does_not_go_to_a_member_that_stops_as_well() {
     let cluster = Cluster::of(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
-    let [stopping, staying] = [1, 2, 3].into_iter().filter(|number| *number != leader).collect::<Vec<_>>()[..] else {
+    let [stopping, staying] = [1, 2, 3]
+        .into_iter()
+        .filter(|number| *number != leader)
+        .collect::<Vec<_>>()[..]
+    else {
         panic!("two others");
     };
     cluster.at(stopping).handle.note_stop();

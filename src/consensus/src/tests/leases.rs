@@ -13,22 +13,29 @@ use super::soon;
 use crate::leader::read_index::READ_INBOX;
 use crate::{KeepaliveResult, LeaseAuthority, LeaseLife, NotLeading};
 
-/// Renews leases with odd ids when it is enabled, and counts the calls. It has no answer for negative ids. The TTL
-/// is the sum of the id and `checked_at`.
+/// Renews leases with odd ids when it is enabled, and counts the calls. It has no answer for
+/// negative ids. The TTL is the sum of the id and `checked_at`.
 struct OddLeases {
     calls: AtomicUsize,
     open: watch::Receiver<bool>,
 }
 
 impl LeaseAuthority for Arc<OddLeases> {
-    fn renew(&self, leases: Vec<(LeaseId, Option<LogIndex>)>) -> BoxFuture<'static, Vec<KeepaliveResult>> {
+    fn renew(
+        &self,
+        leases: Vec<(LeaseId, Option<LogIndex>)>,
+    ) -> BoxFuture<'static, Vec<KeepaliveResult>> {
         self.calls.fetch_add(1, Ordering::Relaxed);
         let mut open = self.open.clone();
         Box::pin(async move {
             let _ = open.wait_for(|open| *open).await;
             let renew = |(id, checked_at): (LeaseId, Option<LogIndex>)| {
                 let ttl = id.get() + checked_at.unwrap_or_default().get().cast_signed();
-                if id.get() < 0 { Err(NotLeading) } else { Ok((id.get() % 2 == 1).then_some(ttl)) }
+                if id.get() < 0 {
+                    Err(NotLeading)
+                } else {
+                    Ok((id.get() % 2 == 1).then_some(ttl))
+                }
             };
             leases.into_iter().map(renew).collect()
         })
@@ -55,7 +62,10 @@ async fn k04_after_a_pause_a_leader_is_confirmed_before_it_answers_for_leases() 
             sleep(2 * CALM_ELECTION_TIMEOUT).await;
             Ok::<(), NotLeading>(())
         };
-        assert_eq!(cluster.at(leader).handle.ask_as_leader(paused).await, Err(NotLeading));
+        assert_eq!(
+            cluster.at(leader).handle.ask_as_leader(paused).await,
+            Err(NotLeading)
+        );
         cluster.wires.mend(&url(leader));
         cluster.shutdown().await;
     })
@@ -66,15 +76,24 @@ async fn k04_after_a_pause_a_leader_is_confirmed_before_it_answers_for_leases() 
 async fn keepalives_of_a_followers_clients_travel_together() {
     const CLIENTS: i64 = 2_000;
     let cluster = Cluster::calm(&[1, 2, 3]).await;
-    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
     // So that the follower has the members.
     cluster.at(follower).put("k", "v").await;
     let (gate, open) = watch::channel(false);
-    let leases = Arc::new(OddLeases { calls: AtomicUsize::new(0), open });
-    cluster.at(leader).handle.serve_leases(Arc::new(leases.clone()));
+    let leases = Arc::new(OddLeases {
+        calls: AtomicUsize::new(0),
+        open,
+    });
+    cluster
+        .at(leader)
+        .handle
+        .serve_leases(Arc::new(leases.clone()));
     let handle = &cluster.at(follower).handle;
-    let renewals = (1..=CLIENTS).map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), None, soon()));
-    // In one poll: otherwise tokio would make so many futures yield in between, and later ones could not gather.
+    let renewals = (1..=CLIENTS)
+        .map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), None, soon()));
+    // In one poll: otherwise tokio would make so many futures yield in between, and later ones
+    // could not gather.
     let mut renewals = tokio::task::unconstrained(future::join_all(renewals));
     // Now all are in progress, and the first few calls wait.
     assert!(futures::poll!(&mut renewals).is_pending());
@@ -86,44 +105,91 @@ async fn keepalives_of_a_followers_clients_travel_together() {
     let calls = leases.calls.load(Ordering::Relaxed);
     assert!((1..=10).contains(&calls), "{calls} calls");
 
-    let nobody = handle.renew_lease(id(follower), LeaseId::new(1), None, soon()).await;
-    assert_eq!(nobody, Err(NotLeading), "it does not lead, and has no lease authority");
+    let nobody = handle
+        .renew_lease(id(follower), LeaseId::new(1), None, soon())
+        .await;
+    assert_eq!(
+        nobody,
+        Err(NotLeading),
+        "it does not lead, and has no lease authority"
+    );
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_authentication_refuses_unchecked_keepalives() {
     let cluster = Cluster::calm(&[1, 2, 3]).await;
-    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
-    let leases = Arc::new(OddLeases { calls: AtomicUsize::new(0), open: watch::channel(true).1 });
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
+    let leases = Arc::new(OddLeases {
+        calls: AtomicUsize::new(0),
+        open: watch::channel(true).1,
+    });
     cluster.at(leader).handle.serve_leases(Arc::new(leases));
-    let (handle, root) = (&cluster.at(follower).handle, || ROOT.to_owned());
+    let handle = &cluster.at(follower).handle;
+    let root = || ROOT.to_owned();
     for (number, change) in [
-        (1, AuthCommand::UserAdd { name: root(), password: None }),
-        (2, AuthCommand::UserGrantRole { user: root(), role: root() }),
+        (
+            1,
+            AuthCommand::UserAdd {
+                name: root(),
+                password: None,
+            },
+        ),
+        (
+            2,
+            AuthCommand::UserGrantRole {
+                user: root(),
+                role: root(),
+            },
+        ),
         (3, AuthCommand::Enable),
     ] {
-        let (identity, command) = (Identity::default(), Command::Auth(change));
-        let proposal = Proposal { id: number, proposed_at_ms: 0, has_turn: false, identity, command };
-        handle.propose(proposal.encode(), soon()).await.unwrap().reply.result.unwrap();
+        let identity = Identity::default();
+        let command = Command::Auth(change);
+        let proposal = Proposal {
+            id: number,
+            proposed_at_ms: 0,
+            has_turn: false,
+            identity,
+            command,
+        };
+        handle
+            .propose(proposal.encode(), soon())
+            .await
+            .unwrap()
+            .reply
+            .result
+            .unwrap();
     }
     let renewals = [Some(10), None, Some(20)]
         .map(|at| handle.renew_lease(id(leader), LeaseId::new(1), at.map(LogIndex::new), soon()));
-    assert_eq!(future::join_all(renewals).await, [Ok(Some(11)), Err(NotLeading), Ok(Some(21))]);
+    assert_eq!(
+        future::join_all(renewals).await,
+        [Ok(Some(11)), Err(NotLeading), Ok(Some(21))]
+    );
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_without_an_answer_fails_no_other_keepalive_of_its_call() {
     let cluster = Cluster::calm(&[1, 2, 3]).await;
-    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
     // So that the follower has the members.
     cluster.at(follower).put("k", "v").await;
-    let leases = Arc::new(OddLeases { calls: AtomicUsize::new(0), open: watch::channel(true).1 });
+    let leases = Arc::new(OddLeases {
+        calls: AtomicUsize::new(0),
+        open: watch::channel(true).1,
+    });
     cluster.at(leader).handle.serve_leases(Arc::new(leases));
     let handle = &cluster.at(follower).handle;
-    let renewals = [1, -1, 2].map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), None, soon()));
-    assert_eq!(future::join_all(renewals).await, [Ok(Some(1)), Err(NotLeading), Ok(None)]);
+    let renewals =
+        [1, -1, 2].map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), None, soon()));
+    assert_eq!(
+        future::join_all(renewals).await,
+        [Ok(Some(1)), Err(NotLeading), Ok(None)]
+    );
     cluster.shutdown().await;
 }
 

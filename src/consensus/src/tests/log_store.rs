@@ -1,4 +1,5 @@
-//! Cases that openraft's suite lacks: entries that left memory, truncation on disk, the order of completions.
+//! Cases that openraft's suite lacks: entries that left memory, truncation on disk, the order of
+//! completions.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -23,14 +24,20 @@ fn open(disks: &Disks) -> (LogStore, LogThread) {
 /// The log of a member with this durable state.
 fn open_beside(disks: &Disks, durable: Option<Durable>) -> (LogStore, LogThread) {
     let (_, flushed) = watch::channel(Flushed::before(durable));
-    let identity = Owner { cluster: ClusterId::new(1), member: MemberId::new(2) };
+    let identity = Owner {
+        cluster: ClusterId::new(1),
+        member: MemberId::new(2),
+    };
     let fault = FaultReport::new(Arc::new(|error| panic!("{error}")));
     LogStore::new(disks.log().open().unwrap(), identity, flushed, fault).unwrap()
 }
 
 fn entry(term: u64, index: u64, bytes: usize) -> Entry {
     let fill = u8::try_from(index % 251).unwrap();
-    Entry { log_id: log_id(term, index), payload: Payload::Normal(Command(Bytes::from(vec![fill; bytes]))) }
+    Entry {
+        log_id: log_id(term, index),
+        payload: Payload::Normal(Command(Bytes::from(vec![fill; bytes]))),
+    }
 }
 
 #[tokio::test]
@@ -43,11 +50,21 @@ async fn entries_that_left_memory_are_read_back_from_the_disk() {
     }
     let mut reader = log.get_log_reader().await;
     assert_eq!(reader.try_get_log_entries(..).await.unwrap(), written);
-    assert_eq!(reader.try_get_log_entries(5..=9).await.unwrap(), written[5..=9]);
-    assert_eq!(reader.try_get_log_entries(150..400).await.unwrap(), written[150..]);
+    assert_eq!(
+        reader.try_get_log_entries(5..=9).await.unwrap(),
+        written[5..=9]
+    );
+    assert_eq!(
+        reader.try_get_log_entries(150..400).await.unwrap(),
+        written[150..]
+    );
 
     let first = reader.limited_get_log_entries(0, 320).await.unwrap();
-    assert!(!first.is_empty() && first.len() < 20, "a chunk is bounded by bytes: {} entries", first.len());
+    assert!(
+        !first.is_empty() && first.len() < 20,
+        "a chunk is bounded by bytes: {} entries",
+        first.len()
+    );
     assert_eq!(first, written[..first.len()]);
     drop(log);
     thread.stop().await.unwrap();
@@ -57,10 +74,17 @@ async fn entries_that_left_memory_are_read_back_from_the_disk() {
 async fn truncated_and_rewritten_entries_are_read_back() {
     let disks = Disks::new();
     let (mut log, thread) = open(&disks);
-    log.blocking_append((0..10).map(|index| entry(1, index, 10)).collect::<Vec<_>>()).await.unwrap();
+    log.blocking_append((0..10).map(|index| entry(1, index, 10)).collect::<Vec<_>>())
+        .await
+        .unwrap();
     log.truncate_after(Some(log_id(1, 4))).await.unwrap();
-    assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(log_id(1, 4)));
-    log.blocking_append([entry(2, 5, 20), entry(2, 6, 20)]).await.unwrap();
+    assert_eq!(
+        log.get_log_state().await.unwrap().last_log_id,
+        Some(log_id(1, 4))
+    );
+    log.blocking_append([entry(2, 5, 20), entry(2, 6, 20)])
+        .await
+        .unwrap();
     log.save_vote(&Vote::new_committed(2, 7)).await.unwrap();
     log.save_committed(Some(log_id(2, 6))).await.unwrap();
     drop(log);
@@ -68,25 +92,39 @@ async fn truncated_and_rewritten_entries_are_read_back() {
 
     let (mut log, thread) = open(&disks);
     let mut reader = log.get_log_reader().await;
-    let expected: Vec<_> = (0..5).map(|index| entry(1, index, 10)).chain([entry(2, 5, 20), entry(2, 6, 20)]).collect();
+    let expected: Vec<_> = (0..5)
+        .map(|index| entry(1, index, 10))
+        .chain([entry(2, 5, 20), entry(2, 6, 20)])
+        .collect();
     assert_eq!(reader.try_get_log_entries(..).await.unwrap(), expected);
-    assert_eq!(reader.read_vote().await.unwrap(), Some(Vote::new_committed(2, 7)));
+    assert_eq!(
+        reader.read_vote().await.unwrap(),
+        Some(Vote::new_committed(2, 7))
+    );
     assert_eq!(log.read_committed().await.unwrap(), Some(log_id(2, 6)));
-    let keys = reader.get_key_log_ids(log_id(1, 0)..=log_id(2, 6)).await.unwrap();
+    let keys = reader
+        .get_key_log_ids(log_id(1, 0)..=log_id(2, 6))
+        .await
+        .unwrap();
     assert_eq!(keys, [log_id(1, 4), log_id(2, 6)]);
     drop(log);
     thread.stop().await.unwrap();
 }
 
-/// openraft reads the terms of purged entries from these. With a wrong one it would purge an entry that the log does
-/// not have, and the log would then drop everything.
+/// openraft reads the terms of purged entries from these. With a wrong one it would purge an entry
+/// that the log does not have, and the log would then drop everything.
 #[tokio::test]
 async fn the_last_entry_of_each_term_is_named_for_every_range() {
     let (mut log, thread) = open(&Disks::new());
     let terms = [1, 1, 1, 2, 3, 3, 3, 3, 7, 8, 8];
-    let ids: Vec<_> = (0..).zip(terms).map(|(index, term)| log_id(term, index)).collect();
+    let ids: Vec<_> = (0..)
+        .zip(terms)
+        .map(|(index, term)| log_id(term, index))
+        .collect();
     for id in &ids {
-        log.blocking_append([entry(id.leader_id.term, id.index, 10)]).await.unwrap();
+        log.blocking_append([entry(id.leader_id.term, id.index, 10)])
+            .await
+            .unwrap();
     }
     let mut reader = log.get_log_reader().await;
     for first in 0..ids.len() {
@@ -97,7 +135,10 @@ async fn the_last_entry_of_each_term_is_named_for_every_range() {
                     expected.push(ids[at]);
                 }
             }
-            let keys = reader.get_key_log_ids(ids[first]..=ids[last]).await.unwrap();
+            let keys = reader
+                .get_key_log_ids(ids[first]..=ids[last])
+                .await
+                .unwrap();
             assert_eq!(keys, expected, "{first}..={last}");
         }
     }
@@ -110,38 +151,58 @@ async fn a_vote_is_on_the_platter_when_it_is_saved() {
     let disks = Disks::new();
     let (mut log, thread) = open(&disks);
     log.save_vote(&Vote::new(3, 9)).await.unwrap();
-    let cut = Disks { fs: disks.fs.fork(), ..disks.clone() };
+    let cut = Disks {
+        fs: disks.fs.fork(),
+        ..disks.clone()
+    };
     cut.fs.power_cycle(wal::SurvivingWrites::Nothing);
     let (mut after, after_thread) = open(&cut);
-    assert_eq!(after.get_log_reader().await.read_vote().await.unwrap(), Some(Vote::new(3, 9)));
+    assert_eq!(
+        after.get_log_reader().await.read_vote().await.unwrap(),
+        Some(Vote::new(3, 9))
+    );
     drop((log, after));
     thread.stop().await.unwrap();
     after_thread.stop().await.unwrap();
 }
 
-/// A joining member receives a state before it has any entry. It may be killed before its log begins after that state.
+/// A joining member receives a state before it has any entry. It may be killed before its log
+/// begins after that state.
 #[tokio::test]
 async fn a_log_that_was_told_of_a_state_is_not_blank() {
     let disks = Disks::new();
     let (log, thread) = open(&disks);
-    let durable = Durable { last: log_id(3, 99), membership: StoredMembership::default() };
+    let durable = Durable {
+        last: log_id(3, 99),
+        membership: StoredMembership::default(),
+    };
     log.writer.installing(&durable).await.unwrap();
     drop(log);
     thread.stop().await.unwrap();
-    assert_eq!(disks.log().open().unwrap().last(), Some(model_log_id(durable.last)));
+    assert_eq!(
+        disks.log().open().unwrap().last(),
+        Some(model_log_id(durable.last))
+    );
 }
 
 /// A majority that has lost data could otherwise delete the last copy.
 #[tokio::test]
 async fn a_committed_entry_is_not_truncated() {
     let (mut log, thread) = open(&Disks::new());
-    log.blocking_append([entry(1, 0, 10), entry(1, 1, 10), entry(1, 2, 10)]).await.unwrap();
+    log.blocking_append([entry(1, 0, 10), entry(1, 1, 10), entry(1, 2, 10)])
+        .await
+        .unwrap();
     log.save_committed(Some(log_id(1, 1))).await.unwrap();
     // The fault report of these tests panics.
-    let refused = AssertUnwindSafe(log.truncate_after(Some(log_id(1, 0)))).catch_unwind().await;
+    let refused = AssertUnwindSafe(log.truncate_after(Some(log_id(1, 0))))
+        .catch_unwind()
+        .await;
     assert!(refused.is_err());
     log.truncate_after(Some(log_id(1, 1))).await.unwrap();
-    assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(log_id(1, 1)));
+    assert_eq!(
+        log.get_log_state().await.unwrap().last_log_id,
+        Some(log_id(1, 1))
+    );
     drop(log);
     thread.stop().await.unwrap();
 }
@@ -149,9 +210,14 @@ async fn a_committed_entry_is_not_truncated() {
 #[tokio::test]
 async fn a_purge_waits_for_a_durable_state() {
     let (mut log, thread) = open(&Disks::new());
-    log.blocking_append([entry(1, 0, 10), entry(1, 1, 10)]).await.unwrap();
+    log.blocking_append([entry(1, 0, 10), entry(1, 1, 10)])
+        .await
+        .unwrap();
     let error = log.purge(log_id(1, 0)).await.unwrap_err();
-    assert!(error.to_string().contains("before the state is on disk"), "{error}");
+    assert!(
+        error.to_string().contains("before the state is on disk"),
+        "{error}"
+    );
     drop(log);
     thread.stop().await.unwrap();
 }
@@ -161,20 +227,32 @@ async fn a_purge_waits_for_a_durable_state() {
 async fn a_log_that_knows_of_a_state_is_not_blank() {
     let disks = Disks::new();
     let (log, thread) = open(&disks);
-    let state = Durable { last: log_id(2, 5), membership: StoredMembership::default() };
+    let state = Durable {
+        last: log_id(2, 5),
+        membership: StoredMembership::default(),
+    };
     log.writer.installing(&state).await.unwrap();
     drop(log);
     thread.stop().await.unwrap();
-    assert_eq!(disks.log().open().unwrap().last(), Some(model_log_id(state.last)));
+    assert_eq!(
+        disks.log().open().unwrap().last(),
+        Some(model_log_id(state.last))
+    );
 }
 
-/// A deposed leader has entries that no other member has. A fetched state can end among their indexes.
+/// A deposed leader has entries that no other member has. A fetched state can end among their
+/// indexes.
 #[tokio::test]
 async fn a_state_that_ends_amid_entries_of_another_history_leaves_none_of_them() {
     let disks = Disks::new();
     let (mut log, thread) = open(&disks);
-    log.blocking_append((0..10).map(|index| entry(1, index, 10)).collect::<Vec<_>>()).await.unwrap();
-    let state = Durable { last: log_id(2, 5), membership: StoredMembership::default() };
+    log.blocking_append((0..10).map(|index| entry(1, index, 10)).collect::<Vec<_>>())
+        .await
+        .unwrap();
+    let state = Durable {
+        last: log_id(2, 5),
+        membership: StoredMembership::default(),
+    };
     log.writer.installing(&state).await.unwrap();
     drop(log);
     thread.stop().await.unwrap();
@@ -182,14 +260,24 @@ async fn a_state_that_ends_amid_entries_of_another_history_leaves_none_of_them()
     let (mut log, thread) = open(&disks);
     log.reconcile(Some(state.last)).unwrap();
     let found = log.get_log_state().await.unwrap();
-    assert_eq!((found.last_purged_log_id, found.last_log_id), (Some(state.last), Some(state.last)));
+    assert_eq!(
+        (found.last_purged_log_id, found.last_log_id),
+        (Some(state.last), Some(state.last))
+    );
     log.blocking_append([entry(3, 6, 10)]).await.unwrap();
     drop(log);
     thread.stop().await.unwrap();
 
     let (mut log, thread) = open(&disks);
     log.reconcile(Some(state.last)).unwrap();
-    assert_eq!(log.get_log_reader().await.try_get_log_entries(..).await.unwrap(), [entry(3, 6, 10)]);
+    assert_eq!(
+        log.get_log_reader()
+            .await
+            .try_get_log_entries(..)
+            .await
+            .unwrap(),
+        [entry(3, 6, 10)]
+    );
     drop(log);
     thread.stop().await.unwrap();
 }
@@ -197,14 +285,26 @@ async fn a_state_that_ends_amid_entries_of_another_history_leaves_none_of_them()
 /// The rest of a partly purged range would be a gap in the peer's log.
 #[tokio::test]
 async fn nothing_is_read_for_a_peer_of_a_range_that_was_purged_in_part() {
-    let durable = Durable { last: log_id(1, 5), membership: StoredMembership::default() };
+    let durable = Durable {
+        last: log_id(1, 5),
+        membership: StoredMembership::default(),
+    };
     let (mut log, thread) = open_beside(&Disks::new(), Some(durable));
     let written: Vec<_> = (0..10).map(|index| entry(1, index, 10)).collect();
     log.blocking_append(written.clone()).await.unwrap();
     log.purge(log_id(1, 5)).await.unwrap();
     let mut reader = log.get_log_reader().await;
-    assert!(reader.limited_get_log_entries(3, 10).await.unwrap().is_empty());
-    assert_eq!(reader.limited_get_log_entries(6, 10).await.unwrap(), written[6..]);
+    assert!(
+        reader
+            .limited_get_log_entries(3, 10)
+            .await
+            .unwrap()
+            .is_empty()
+    );
+    assert_eq!(
+        reader.limited_get_log_entries(6, 10).await.unwrap(),
+        written[6..]
+    );
     drop((log, reader));
     thread.stop().await.unwrap();
 }

@@ -1,4 +1,5 @@
-//! openraft's own suite for log stores, run against ours over a real WAL and a minimal state machine.
+//! openraft's own suite for log stores, run against ours over a real WAL and a minimal state
+//! machine.
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use crate::log::owner::Owner;
 use crate::snapshot::{Durable, Flushed};
 use crate::types::{Entry, Payload, RaftLogId, StoredMembership, TypeConfig, Vote, log_id};
 
-/// The suite begins some logs at index 1, which openraft never does and ours refuses. These get a blank entry 0.
+/// The suite begins some logs at index 1, which openraft never does and ours refuses. These get a
+/// blank entry 0.
 struct FromAnyIndex(LogStore);
 
 impl RaftLogStorage<TypeConfig> for FromAnyIndex {
@@ -45,15 +47,26 @@ impl RaftLogStorage<TypeConfig> for FromAnyIndex {
         self.0.read_committed().await
     }
 
-    async fn append<I>(&mut self, entries: I, flushed: IOFlushed<TypeConfig>) -> Result<(), io::Error>
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        flushed: IOFlushed<TypeConfig>,
+    ) -> Result<(), io::Error>
     where
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
         let entries: Vec<_> = entries.into_iter().collect();
-        let next = self.0.get_log_state().await?.last_log_id.map_or(0, |id| id.index + 1);
-        let missing =
-            (next..entries[0].log_id.index).map(|index| Entry { log_id: log_id(0, index), payload: Payload::Blank });
+        let next = self
+            .0
+            .get_log_state()
+            .await?
+            .last_log_id
+            .map_or(0, |id| id.index + 1);
+        let missing = (next..entries[0].log_id.index).map(|index| Entry {
+            log_id: log_id(0, index),
+            payload: Payload::Blank,
+        });
         let entries: Vec<_> = missing.chain(entries.clone()).collect();
         self.0.append(entries, flushed).await
     }
@@ -78,7 +91,10 @@ impl RaftSnapshotBuilder<TypeConfig> for Memo {
     type SnapshotData = ();
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, ()>, io::Error> {
-        let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: self.applied, last_membership: self.membership.clone() };
+        let meta = SnapshotMetaOf::<TypeConfig> {
+            last_log_id: self.applied,
+            last_membership: self.membership.clone(),
+        };
         Ok(SnapshotOf::<TypeConfig, ()> { meta, snapshot: () })
     }
 }
@@ -108,13 +124,19 @@ impl RaftStateMachine<TypeConfig> for Memo {
         self.clone()
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<TypeConfig>, _: ()) -> Result<(), io::Error> {
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMetaOf<TypeConfig>,
+        _: (),
+    ) -> Result<(), io::Error> {
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, ()>>, io::Error> {
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> Result<Option<SnapshotOf<TypeConfig, ()>>, io::Error> {
         Ok(None)
     }
 }
@@ -124,11 +146,18 @@ struct Builder;
 impl StoreBuilder<TypeConfig, FromAnyIndex, Memo, LogThread> for Builder {
     async fn build(&self) -> Result<(LogThread, FromAnyIndex, Memo), StorageError<TypeConfig>> {
         // The suite purges without ever flushing a state, so this state claims to be far ahead.
-        let durable = Durable { last: log_id(9, 1_000_000), membership: StoredMembership::default() };
+        let durable = Durable {
+            last: log_id(9, 1_000_000),
+            membership: StoredMembership::default(),
+        };
         let (_, flushed) = watch::channel(Flushed::before(Some(durable)));
-        let identity = Owner { cluster: ClusterId::new(1), member: MemberId::new(0) };
+        let identity = Owner {
+            cluster: ClusterId::new(1),
+            member: MemberId::new(0),
+        };
         let fault = FaultReport::new(Arc::new(|error| panic!("{error}")));
-        let (log, thread) = LogStore::new(Disks::new().log().open().unwrap(), identity, flushed, fault).unwrap();
+        let (log, thread) =
+            LogStore::new(Disks::new().log().open().unwrap(), identity, flushed, fault).unwrap();
         Ok((thread, FromAnyIndex(log), Memo::default()))
     }
 }
@@ -146,8 +175,8 @@ macro_rules! run {
 
 type TheSuite = Suite<TypeConfig, FromAnyIndex, Memo, Builder, LogThread>;
 
-/// All tests of the log except `get_initial_state_log_ids`, which requires a log that begins at index 2 with nothing
-/// purged.
+/// All tests of the log except `get_initial_state_log_ids`, which requires a log that begins at
+/// index 2 with nothing purged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn our_log_store_keeps_openrafts_contract() {
     run! {

@@ -45,20 +45,36 @@ async fn a_reply_is_given_after_the_state_holds_the_write() {
 async fn concurrent_proposals_are_answered_each_with_its_own_reply_and_reach_the_sink_in_order() {
     let member = Disks::new().start().await;
     let member_ref = &member;
-    let puts = (0..200).map(|n| async move { (n, member_ref.put(&format!("k{n}"), &n.to_string()).await) });
+    let puts = (0..200)
+        .map(|n| async move { (n, member_ref.put(&format!("k{n}"), &n.to_string()).await) });
     let committed = join_all(puts).await;
-    let mut revisions: Vec<_> = committed.iter().map(|(_, committed)| committed.reply.revision).collect();
+    let mut revisions: Vec<_> = committed
+        .iter()
+        .map(|(_, committed)| committed.reply.revision)
+        .collect();
     revisions.sort();
     revisions.dedup();
     assert_eq!(revisions.len(), 200, "every write has its own revision");
 
     let batches = member.batches.lock().clone();
-    let seen: Vec<_> = batches.iter().flat_map(|batch| batch.changes.iter().map(|change| change.revision)).collect();
-    assert_eq!(seen, (2..202).map(Revision::new).collect::<Vec<_>>(), "no revision is missed, none comes twice");
+    let seen: Vec<_> = batches
+        .iter()
+        .flat_map(|batch| batch.changes.iter().map(|change| change.revision))
+        .collect();
+    assert_eq!(
+        seen,
+        (2..202).map(Revision::new).collect::<Vec<_>>(),
+        "no revision is missed, none comes twice"
+    );
     for (n, committed) in committed {
-        let change =
-            batches.iter().flat_map(|batch| &batch.changes).find(|change| change.revision == committed.reply.revision);
-        assert_eq!(change.unwrap().events[0].kv.key, format!("k{n}").into_bytes());
+        let change = batches
+            .iter()
+            .flat_map(|batch| &batch.changes)
+            .find(|change| change.revision == committed.reply.revision);
+        assert_eq!(
+            change.unwrap().events[0].kv.key,
+            format!("k{n}").into_bytes()
+        );
     }
     member.stop().await;
 }
@@ -80,20 +96,37 @@ async fn a_read_index_covers_every_write_answered_before() {
 async fn leadership_is_gained_once_the_terms_blank_entry_is_applied() {
     let member = Disks::new().start().await;
     let mut leadership = member.handle.leadership();
-    let gained = *leadership.wait_for(|now| *now != Leadership::None).await.unwrap();
+    let gained = *leadership
+        .wait_for(|now| *now != Leadership::None)
+        .await
+        .unwrap();
     assert_eq!(gained, Leadership::Leader { term: Term::new(1) });
     assert!(member.handle.status().applied >= LogIndex::new(1));
     member.stop().await;
-    assert_eq!(*leadership.borrow(), Leadership::None, "a member that stopped leads nothing");
+    assert_eq!(
+        *leadership.borrow(),
+        Leadership::None,
+        "a member that stopped leads nothing"
+    );
 }
 
 #[tokio::test]
 async fn proposals_beyond_the_limit_are_refused_and_not_applied() {
-    let member = Disks::new().try_start(Config { proposals_max: 4, ..config() }).await.unwrap();
+    let member = Disks::new()
+        .try_start(Config {
+            proposals_max: 4,
+            ..config()
+        })
+        .await
+        .unwrap();
     member.put("warm", "up").await;
     // All are polled once before any is answered, on this one thread.
-    let answers = join_all((0..10).map(|n| member.handle.propose(put(&format!("k{n}"), "v"), soon()))).await;
-    let refused = answers.iter().filter(|answer| answer.as_ref().err() == Some(&ProposeError::TooManyRequests)).count();
+    let answers =
+        join_all((0..10).map(|n| member.handle.propose(put(&format!("k{n}"), "v"), soon()))).await;
+    let refused = answers
+        .iter()
+        .filter(|answer| answer.as_ref().err() == Some(&ProposeError::TooManyRequests))
+        .count();
     assert_eq!(refused, 6);
     assert!(!ProposeError::TooManyRequests.may_be_applied());
     for (n, answer) in answers.iter().enumerate() {
@@ -107,22 +140,41 @@ async fn proposals_beyond_the_limit_are_refused_and_not_applied() {
 /// A release is admitted although other proposals have used up the limit.
 #[tokio::test]
 async fn a_revocation_is_taken_when_proposals_are_full() {
-    let member = Disks::new().try_start(Config { proposals_max: 4, ..config() }).await.unwrap();
+    let member = Disks::new()
+        .try_start(Config {
+            proposals_max: 4,
+            ..config()
+        })
+        .await
+        .unwrap();
     member.put("warm", "up").await;
     let revoke = model::Proposal {
         id: 1 << 40,
         proposed_at_ms: 0,
         has_turn: false,
         identity: model::Identity::default(),
-        command: model::Command::LeaseRevoke { id: model::LeaseId::new(6) },
+        command: model::Command::LeaseRevoke {
+            id: model::LeaseId::new(6),
+        },
     };
     let mut proposals: Vec<_> = (0..8).map(|n| put(&format!("k{n}"), "v")).collect();
     proposals.push(revoke.encode());
     // All are polled once before any is answered, on this one thread.
-    let mut answers = join_all(proposals.into_iter().map(|proposal| member.handle.propose(proposal, soon()))).await;
+    let mut answers = join_all(
+        proposals
+            .into_iter()
+            .map(|proposal| member.handle.propose(proposal, soon())),
+    )
+    .await;
     let revoked = answers.pop().unwrap().expect("the revocation has a place");
-    assert_eq!(revoked.reply.result.unwrap_err(), model::Rejection::LeaseNotFound);
-    let refused = answers.iter().filter(|answer| answer.as_ref().err() == Some(&ProposeError::TooManyRequests)).count();
+    assert_eq!(
+        revoked.reply.result.unwrap_err(),
+        model::Rejection::LeaseNotFound
+    );
+    let refused = answers
+        .iter()
+        .filter(|answer| answer.as_ref().err() == Some(&ProposeError::TooManyRequests))
+        .count();
     assert_eq!(refused, 4);
     member.stop().await;
 }
@@ -137,7 +189,11 @@ async fn a_caller_that_gives_up_does_not_stop_its_entry() {
         assert!(futures::poll!(&mut proposal).is_pending());
     }
     member.put("later", "v").await;
-    assert_eq!(member.get("k").as_deref(), Some("v"), "it was in the log before the later one");
+    assert_eq!(
+        member.get("k").as_deref(),
+        Some("v"),
+        "it was in the log before the later one"
+    );
     member.stop().await;
 }
 
@@ -145,8 +201,15 @@ async fn a_caller_that_gives_up_does_not_stop_its_entry() {
 async fn a_past_deadline_reports_the_fate_of_the_proposal() {
     let member = Disks::new().start().await;
     member.put("warm", "up").await;
-    let error = member.handle.propose(put("k", "v"), Instant::now() - Duration::from_secs(1)).await.unwrap_err();
-    assert!(error.may_be_applied(), "{error}: it was submitted before the deadline was checked");
+    let error = member
+        .handle
+        .propose(put("k", "v"), Instant::now() - Duration::from_secs(1))
+        .await
+        .unwrap_err();
+    assert!(
+        error.may_be_applied(),
+        "{error}: it was submitted before the deadline was checked"
+    );
     member.stop().await;
 }
 
@@ -156,8 +219,14 @@ async fn after_the_end_everything_is_refused_as_stopped() {
     member.put("k", "v").await;
     let handle = member.handle.clone();
     member.stop().await;
-    assert_eq!(handle.propose(put("k", "w"), soon()).await.unwrap_err(), ProposeError::Stopped);
-    assert_eq!(handle.read_index(soon()).await.unwrap_err(), ReadIndexError::Stopped);
+    assert_eq!(
+        handle.propose(put("k", "w"), soon()).await.unwrap_err(),
+        ProposeError::Stopped
+    );
+    assert_eq!(
+        handle.read_index(soon()).await.unwrap_err(),
+        ReadIndexError::Stopped
+    );
 }
 
 #[tokio::test]
@@ -175,17 +244,26 @@ async fn proposals_under_way_are_answered_before_the_end() {
     member.stop().await;
     for answer in under_way {
         let answer = answer.await.unwrap();
-        assert!(answer.is_ok() || answer.as_ref().is_err_and(|error| !error.may_be_applied()), "{answer:?}");
+        assert!(
+            answer.is_ok() || answer.as_ref().is_err_and(|error| !error.may_be_applied()),
+            "{answer:?}"
+        );
     }
 }
 
 #[tokio::test]
 async fn a_member_that_is_not_in_its_cluster_is_refused() {
-    let config = Config { member: MemberId::new(0xee), ..config() };
+    let config = Config {
+        member: MemberId::new(0xee),
+        ..config()
+    };
     let disks = Disks::new();
     let error = disks.try_start(config).await.err().unwrap();
     assert!(matches!(error, crate::Error::Config(_)), "{error}");
-    assert!(disks.log().open().unwrap().owner().unwrap().is_none(), "a cluster that cannot be is not begun");
+    assert!(
+        disks.log().open().unwrap().owner().unwrap().is_none(),
+        "a cluster that cannot be is not begun"
+    );
 }
 
 #[tokio::test]
@@ -193,9 +271,20 @@ async fn a_member_ends_when_the_cluster_is_at_a_newer_level_than_its_build_suppo
     let member = Disks::new().start().await;
     member.put("k", "v").await;
     let call = async |level: Level| {
-        let header = Header { cluster_id: 0xc1, from: 0xb2, to: 0xa1, version: level.get() };
-        let request = HashKeysRequest { header: Some(header), revision: 0 };
-        member.peer.hash_keys(request, Duration::from_secs(20)).await
+        let header = Header {
+            cluster_id: 0xc1,
+            from: 0xb2,
+            to: 0xa1,
+            version: level.get(),
+        };
+        let request = HashKeysRequest {
+            header: Some(header),
+            revision: 0,
+        };
+        member
+            .peer
+            .hash_keys(request, Duration::from_secs(20))
+            .await
     };
     for level in [Level::default(), Level::OLDEST, Level::NEWEST] {
         call(level).await.unwrap();
@@ -203,8 +292,14 @@ async fn a_member_ends_when_the_cluster_is_at_a_newer_level_than_its_build_suppo
     assert!(member.faults.lock().is_empty());
     let refused = call(Level::NEWEST.next()).await;
     let is_refusal = |refusal: &Refusal| refusal.reason() == Reason::VersionUnsupported;
-    assert!(matches!(&refused, Err(CallError::Refused(refusal)) if is_refusal(refusal)), "{refused:?}");
-    assert!(matches!(member.faults.lock()[..], [crate::Error::UnsupportedLevel(_)]));
+    assert!(
+        matches!(&refused, Err(CallError::Refused(refusal)) if is_refusal(refusal)),
+        "{refused:?}"
+    );
+    assert!(matches!(
+        member.faults.lock()[..],
+        [crate::Error::UnsupportedLevel(_)]
+    ));
     member.tasks.shutdown().await.unwrap();
 }
 
@@ -214,9 +309,23 @@ async fn a_failed_write_of_the_log_is_a_fault_and_is_told_once() {
     let member = disks.start().await;
     member.put("k", "v").await;
     disks.fs.fail_after(0, wal::Fault::Eio);
-    let error = member.handle.propose(put("k", "lost"), soon()).await.unwrap_err();
-    assert!(error.may_be_applied(), "{error}: the content of the disk is unknown");
-    assert_eq!(member.handle.propose(put("k", "more"), soon()).await.unwrap_err(), ProposeError::Stopped);
+    let error = member
+        .handle
+        .propose(put("k", "lost"), soon())
+        .await
+        .unwrap_err();
+    assert!(
+        error.may_be_applied(),
+        "{error}: the content of the disk is unknown"
+    );
+    assert_eq!(
+        member
+            .handle
+            .propose(put("k", "more"), soon())
+            .await
+            .unwrap_err(),
+        ProposeError::Stopped
+    );
     let faults = member.faults.lock();
     assert_eq!(faults.len(), 1, "{faults:?}");
     assert!(matches!(faults[0], crate::Error::Log(_)), "{faults:?}");
@@ -226,7 +335,10 @@ async fn a_failed_write_of_the_log_is_a_fault_and_is_told_once() {
 async fn a_proposal_that_no_record_holds_is_refused_before_it_can_fail_the_log() {
     let member = Disks::new().start().await;
     let payload = bytes::Bytes::from(vec![0; crate::PROPOSAL_BYTES_MAX + 1]);
-    assert_eq!(member.handle.propose(payload, soon()).await.unwrap_err(), ProposeError::TooManyRequests);
+    assert_eq!(
+        member.handle.propose(payload, soon()).await.unwrap_err(),
+        ProposeError::TooManyRequests
+    );
     member.put("k", "v").await;
     member.stop().await;
 }
@@ -239,7 +351,8 @@ impl ApplySink for Gate {
         if !batch.changes.is_empty()
             && let Some(gate) = self.0.take()
         {
-            // Moves this worker's other tasks to another one: a task in its next slot could not be stolen.
+            // Moves this worker's other tasks to another one: a task in its next slot could not be
+            // stolen.
             tokio::task::block_in_place(|| gate.recv()).unwrap();
         }
     }
@@ -251,7 +364,10 @@ impl ApplySink for Gate {
 async fn a_read_waits_until_committed_entries_are_applied_here() {
     let (open, gate) = std::sync::mpsc::channel();
     let sink = Box::new(Gate(Some(gate)));
-    let member = Disks::new().try_start_with(config(), state::Options::default(), sink).await.unwrap();
+    let member = Disks::new()
+        .try_start_with(config(), state::Options::default(), sink)
+        .await
+        .unwrap();
     // Answered, because replies come before the sink; the next write is committed and not applied.
     member.put("k", "1").await;
     let handle = member.handle.clone();
@@ -262,14 +378,18 @@ async fn a_read_waits_until_committed_entries_are_applied_here() {
     let handle = member.handle.clone();
     let read = tokio::spawn(async move { handle.read_index(soon()).await });
     // A read that does not wait is answered by then: the second write waits only for the gate.
-    let early = member.handle.read_index(Instant::now() + Duration::from_millis(50)).await;
+    let early = member
+        .handle
+        .read_index(Instant::now() + Duration::from_millis(50))
+        .await;
     assert_eq!(early.unwrap_err(), ReadIndexError::Timeout);
     assert!(!read.is_finished() && !second.is_finished());
     assert_eq!(member.get("k").as_deref(), Some("1"));
 
-    // Leases are renewed meanwhile, and their holders are answered when all entries are applied whose effects others
-    // may have seen.
-    let (handle, keepalives) = (member.handle.clone(), Arc::new(AtomicUsize::new(0)));
+    // Leases are renewed meanwhile, and their holders are answered when all entries are applied
+    // whose effects others may have seen.
+    let handle = member.handle.clone();
+    let keepalives = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&keepalives);
     let renewed = tokio::spawn(async move {
         let renew = || {
@@ -320,17 +440,31 @@ impl Storage for GatedStorage {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_memory_holds_proposals_back_until_it_is_flushed() {
     let (open, gate) = std::sync::mpsc::channel();
-    let storage = Arc::new(GatedStorage { within: MemoryStorage::new(), gate: gate.into() });
-    let disks = Disks { place: MemoryPlace::over(storage.clone()), ..Disks::new() };
-    let options = state::Options { flush_bytes: 20_000 };
+    let storage = Arc::new(GatedStorage {
+        within: MemoryStorage::new(),
+        gate: gate.into(),
+    });
+    let disks = Disks {
+        place: MemoryPlace::over(storage.clone()),
+        ..Disks::new()
+    };
+    let options = state::Options {
+        flush_bytes: 20_000,
+    };
     // A new store gets its marks at once; everything after that waits.
     open.send(()).unwrap();
-    let member = disks.try_start_with(config(), options, Box::new(Gate(None))).await.unwrap();
+    let member = disks
+        .try_start_with(config(), options, Box::new(Gate(None)))
+        .await
+        .unwrap();
     // In many groups, because the memory is checked between them.
     let handle = member.handle.clone();
     let puts = tokio::spawn(async move {
         for n in 0..500 {
-            handle.propose(put(&format!("k{n}"), "v"), soon()).await.unwrap();
+            handle
+                .propose(put(&format!("k{n}"), "v"), soon())
+                .await
+                .unwrap();
         }
     });
     // Twice the same value: the worker has stopped applying.
@@ -339,7 +473,11 @@ async fn a_full_memory_holds_proposals_back_until_it_is_flushed() {
         tokio::time::sleep(Duration::from_millis(50)).await;
         applied = (applied.1, member.handle.status().applied.get());
     }
-    assert!(!puts.is_finished(), "memory for {} entries was found although none could be flushed", applied.0);
+    assert!(
+        !puts.is_finished(),
+        "memory for {} entries was found although none could be flushed",
+        applied.0
+    );
     let marks = storage.disk_bytes();
     assert!(marks < 100, "only the marks are there");
     drop(open);
@@ -351,13 +489,28 @@ async fn a_full_memory_holds_proposals_back_until_it_is_flushed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn memory_that_fills_during_a_flush_is_flushed_without_another_entry() {
     let (open, gate) = std::sync::mpsc::channel();
-    let storage = Arc::new(GatedStorage { within: MemoryStorage::new(), gate: gate.into() });
-    let disks = Disks { place: MemoryPlace::over(storage.clone()), ..Disks::new() };
+    let storage = Arc::new(GatedStorage {
+        within: MemoryStorage::new(),
+        gate: gate.into(),
+    });
+    let disks = Disks {
+        place: MemoryPlace::over(storage.clone()),
+        ..Disks::new()
+    };
     open.send(()).unwrap();
-    let options = state::Options { flush_bytes: 20_000 };
-    let member = disks.try_start_with(config(), options, Box::new(Gate(None))).await.unwrap();
+    let options = state::Options {
+        flush_bytes: 20_000,
+    };
+    let member = disks
+        .try_start_with(config(), options, Box::new(Gate(None)))
+        .await
+        .unwrap();
     for key in ["first", "second"] {
-        member.handle.propose(put(key, &"v".repeat(30_000)), soon()).await.unwrap();
+        member
+            .handle
+            .propose(put(key, &"v".repeat(30_000)), soon())
+            .await
+            .unwrap();
     }
     drop(open);
     let flushed = async {

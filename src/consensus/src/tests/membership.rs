@@ -9,17 +9,19 @@ use super::cluster::{Cluster, id, learner, until, url};
 use super::soon;
 use crate::{Error, MemberChange, MembersError};
 
-/// A follower that restarts with an empty disk, and meets the leader that has acknowledgements of its former log,
-/// reports the loss and stops.
+/// A follower that restarts with an empty disk, and meets the leader that has acknowledgements of
+/// its former log, reports the loss and stops.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k29_a_member_that_lost_acknowledged_entries_stops() {
     let mut cluster = Cluster::calm(&[1, 2, 3]).await;
-    let (leader, member) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let member = cluster.follower().await;
     cluster.at(leader).put("k", "v").await;
     cluster.caught_up(member, leader).await;
     cluster.stop(member).await;
     cluster.disks.remove(&member);
-    // openraft's own assertions, which release builds do not have, would stop the leader when entries do not match.
+    // openraft's own assertions, which release builds do not have, would stop the leader when
+    // entries do not match.
     cluster.wires.starve(&url(member));
     cluster.start(member).await;
     let faults = cluster.at(member).faults.clone();
@@ -35,18 +37,35 @@ async fn a_removal_that_is_asked_for_again_is_not_answered_before_it_is_agreed_o
     let cluster = Cluster::calm(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     // A learner may always be removed.
-    cluster.change_members(leader, MemberChange::Add(learner(4))).await;
-    [1, 2, 3].iter().filter(|member| **member != leader).for_each(|member| cluster.wires.cut(&url(*member)));
+    cluster
+        .change_members(leader, MemberChange::Add(learner(4)))
+        .await;
+    [1, 2, 3]
+        .iter()
+        .filter(|member| **member != leader)
+        .for_each(|member| cluster.wires.cut(&url(*member)));
     let remove = || {
         let deadline = Instant::now() + Duration::from_millis(300);
-        cluster.at(leader).handle.change_members(MemberChange::Remove(id(4)), deadline)
+        cluster
+            .at(leader)
+            .handle
+            .change_members(MemberChange::Remove(id(4)), deadline)
     };
     assert_eq!(remove().await, Err(MembersError::Unknown));
     // A leader that was cut off for long no longer leads.
     let again = remove().await;
-    assert!(matches!(again, Err(MembersError::Unknown | MembersError::NoLeader)), "{again:?}");
-    [1, 2, 3].iter().for_each(|member| cluster.wires.mend(&url(*member)));
-    let again = cluster.at(leader).handle.change_members(MemberChange::Remove(id(4)), soon()).await;
+    assert!(
+        matches!(again, Err(MembersError::Unknown | MembersError::NoLeader)),
+        "{again:?}"
+    );
+    [1, 2, 3]
+        .iter()
+        .for_each(|member| cluster.wires.mend(&url(*member)));
+    let again = cluster
+        .at(leader)
+        .handle
+        .change_members(MemberChange::Remove(id(4)), soon())
+        .await;
     assert_eq!(again, Err(MembersError::NotFound));
     cluster.shutdown().await;
 }
@@ -55,7 +74,9 @@ async fn a_removal_that_is_asked_for_again_is_not_answered_before_it_is_agreed_o
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k29_a_learner_that_was_removed_finds_out() {
     let mut cluster = Cluster::calm(&[1]).await;
-    cluster.change_members(1, MemberChange::Add(learner(2))).await;
+    cluster
+        .change_members(1, MemberChange::Add(learner(2)))
+        .await;
     cluster.start(2).await;
     cluster.caught_up(2, 1).await;
     cluster.change_members(1, MemberChange::Remove(id(2))).await;
@@ -73,10 +94,20 @@ async fn a_member_joins_as_learner_is_promoted_and_another_is_removed() {
         cluster.at(leader).put(&format!("k{n}"), "v").await;
     }
     // A follower forwards the request to the leader.
-    let members = cluster.change_members(follower, MemberChange::Add(learner(4))).await;
+    let members = cluster
+        .change_members(follower, MemberChange::Add(learner(4)))
+        .await;
     assert_eq!(members.len(), 4);
-    let refused = cluster.at(follower).handle.change_members(MemberChange::Promote(id(4)), soon()).await;
-    assert_eq!(refused, Err(MembersError::LearnerNotReady), "it has not even started");
+    let refused = cluster
+        .at(follower)
+        .handle
+        .change_members(MemberChange::Promote(id(4)), soon())
+        .await;
+    assert_eq!(
+        refused,
+        Err(MembersError::LearnerNotReady),
+        "it has not even started"
+    );
 
     cluster.start(4).await;
     cluster.caught_up(4, leader).await;
@@ -87,13 +118,25 @@ async fn a_member_joins_as_learner_is_promoted_and_another_is_removed() {
         newest_level: Level::NEWEST,
     };
     cluster.change_members(4, describe).await;
-    cluster.change_members(4, MemberChange::Promote(id(4))).await;
+    cluster
+        .change_members(4, MemberChange::Promote(id(4)))
+        .await;
     let promotions = [1, 2, 3].map(|member| cluster.at(member).handle.measured().promotions);
     assert_eq!(promotions.iter().sum::<u64>(), 1, "the leader counts it");
     let removed = cluster.follower().await;
-    let members = cluster.change_members(leader, MemberChange::Remove(id(removed))).await;
-    assert!(members.iter().all(|member| member.id != id(removed) && !member.is_learner()));
-    let described = &members.iter().find(|member| member.id == id(4)).unwrap().info;
+    let members = cluster
+        .change_members(leader, MemberChange::Remove(id(removed)))
+        .await;
+    assert!(
+        members
+            .iter()
+            .all(|member| member.id != id(removed) && !member.is_learner())
+    );
+    let described = &members
+        .iter()
+        .find(|member| member.id == id(4))
+        .unwrap()
+        .info;
     assert_eq!(described.client_urls, ["http://c4"]);
     assert_eq!(described.newest_level, Level::NEWEST);
 
@@ -103,7 +146,10 @@ async fn a_member_joins_as_learner_is_promoted_and_another_is_removed() {
         }
     };
     timeout(Duration::from_secs(20), told).await.unwrap();
-    assert!(matches!(cluster.at(removed).faults.lock()[0], Error::Removed));
+    assert!(matches!(
+        cluster.at(removed).faults.lock()[0],
+        Error::Removed
+    ));
     cluster.stop(removed).await;
     cluster.at(4).put("k", "after").await;
 
@@ -115,6 +161,9 @@ async fn a_member_joins_as_learner_is_promoted_and_another_is_removed() {
         }
     };
     timeout(Duration::from_secs(20), told).await.unwrap();
-    assert!(matches!(cluster.at(removed).faults.lock()[0], Error::Removed));
+    assert!(matches!(
+        cluster.at(removed).faults.lock()[0],
+        Error::Removed
+    ));
     cluster.shutdown().await;
 }

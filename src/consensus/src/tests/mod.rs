@@ -1,4 +1,5 @@
-//! Members with the real state machine over file systems in memory, and the common functions of their tests.
+//! Members with the real state machine over file systems in memory, and the common functions of
+//! their tests.
 
 mod agreement;
 mod alone;
@@ -27,7 +28,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{AppliedBatch, ClusterId, Command, Identity, KeyRange, MemberId, Proposal, PutRequest, RangeRequest};
+use model::{
+    AppliedBatch, ClusterId, Command, Identity, KeyRange, MemberId, Proposal, PutRequest,
+    RangeRequest,
+};
 use parking_lot::Mutex;
 use state::{MemoryPlace, Reader, StorePlace};
 use tokio::time::Instant;
@@ -35,8 +39,8 @@ use transport::{Dialer, Peer};
 use wires::{Outlet, Wires};
 
 use crate::{
-    ApplySink, Committed, Config, Error, Execution, Handle, LogPlace, MemberInfo, Parts, Started, Tasks, open_state,
-    start,
+    ApplySink, Committed, Config, Error, Execution, Handle, LogPlace, MemberInfo, Parts, Started,
+    Tasks, open_state, start,
 };
 
 /// The disks of a member, which survive its end.
@@ -82,7 +86,10 @@ impl Disks {
 
     /// Segments so small that tests fill several.
     pub(crate) fn log(&self) -> LogPlace {
-        let options = wal::Options { segment_bytes: 64 * 1024, ..wal::Options::default() };
+        let options = wal::Options {
+            segment_bytes: 64 * 1024,
+            ..wal::Options::default()
+        };
         LogPlace {
             fs: Arc::new(self.fs.clone()),
             dir: PathBuf::from("/member/wal"),
@@ -93,7 +100,13 @@ impl Disks {
 
     pub(crate) async fn try_start(&self, config: Config) -> Result<Member, Error> {
         let batches = Arc::new(Mutex::new(Vec::new()));
-        let member = self.try_start_with(config, state::Options::default(), Box::new(Batches(batches.clone()))).await?;
+        let member = self
+            .try_start_with(
+                config,
+                state::Options::default(),
+                Box::new(Batches(batches.clone())),
+            )
+            .await?;
         Ok(Member { batches, ..member })
     }
 
@@ -106,7 +119,9 @@ impl Disks {
     ) -> Result<Member, Error> {
         let batches = Arc::new(Mutex::new(Vec::new()));
         let sink = Box::new(Batches(batches.clone()));
-        let member = self.try_start_dialing(config, options, sink, Arc::new(outlet)).await?;
+        let member = self
+            .try_start_dialing(config, options, sink, Arc::new(outlet))
+            .await?;
         Ok(Member { batches, ..member })
     }
 
@@ -116,13 +131,25 @@ impl Disks {
         options: state::Options,
         sink: Box<dyn ApplySink>,
     ) -> Result<Member, Error> {
-        self.try_start_dialing(config, options, sink, Arc::new(self.wires.clone())).await
+        self.try_start_dialing(config, options, sink, Arc::new(self.wires.clone()))
+            .await
     }
 
     /// Starts a member whose log is elsewhere.
-    pub(crate) async fn try_start_on(&self, log: LogPlace, config: Config) -> Result<Member, Error> {
+    pub(crate) async fn try_start_on(
+        &self,
+        log: LogPlace,
+        config: Config,
+    ) -> Result<Member, Error> {
         let sink = Box::new(Batches(Arc::default()));
-        self.try_start_from(log, config, state::Options::default(), sink, Arc::new(self.wires.clone())).await
+        self.try_start_from(
+            log,
+            config,
+            state::Options::default(),
+            sink,
+            Arc::new(self.wires.clone()),
+        )
+        .await
     }
 
     async fn try_start_dialing(
@@ -132,7 +159,8 @@ impl Disks {
         sink: Box<dyn ApplySink>,
         dialer: Arc<dyn Dialer>,
     ) -> Result<Member, Error> {
-        self.try_start_from(self.log(), config, options, sink, dialer).await
+        self.try_start_from(self.log(), config, options, sink, dialer)
+            .await
     }
 
     async fn try_start_from(
@@ -151,9 +179,30 @@ impl Disks {
         };
         let (log, machine) = open_state(log.open()?, place.clone(), &*dialer, options).await?;
         let reader = machine.reader();
-        let Started { handle, tasks, peer } =
-            start(config, Parts { machine, place, log, dialer, sink, on_fault }).await?;
-        Ok(Member { handle, tasks, peer, reader, batches: Arc::default(), faults })
+        let Started {
+            handle,
+            tasks,
+            peer,
+        } = start(
+            config,
+            Parts {
+                machine,
+                place,
+                log,
+                dialer,
+                sink,
+                on_fault,
+            },
+        )
+        .await?;
+        Ok(Member {
+            handle,
+            tasks,
+            peer,
+            reader,
+            batches: Arc::default(),
+            faults,
+        })
     }
 
     pub(crate) async fn start(&self) -> Member {
@@ -170,7 +219,10 @@ impl Member {
     pub(crate) fn get(&self, key: &str) -> Option<String> {
         let range = KeyRange::Single(Bytes::copy_from_slice(key.as_bytes()));
         let response = self.reader.range(&RangeRequest::new(range)).unwrap();
-        response.kvs.first().map(|kv| String::from_utf8(kv.value.to_vec()).unwrap())
+        response
+            .kvs
+            .first()
+            .map(|kv| String::from_utf8(kv.value.to_vec()).unwrap())
     }
 
     /// Shuts down, and checks that there was no fault.
@@ -182,17 +234,35 @@ impl Member {
 
 pub(crate) fn config() -> Config {
     let member = MemberId::new(0xa1);
-    let peer = MemberInfo { peer_urls: vec!["http://127.0.0.1:2380".to_owned()], ..MemberInfo::default() };
-    Config::new(ClusterId::new(0xc1), member, BTreeMap::from([(member, peer)]))
+    let peer = MemberInfo {
+        peer_urls: vec!["http://127.0.0.1:2380".to_owned()],
+        ..MemberInfo::default()
+    };
+    Config::new(
+        ClusterId::new(0xc1),
+        member,
+        BTreeMap::from([(member, peer)]),
+    )
 }
 
 pub(crate) fn put(key: &str, value: &str) -> Bytes {
-    let put = PutRequest { key: key.to_owned().into(), value: value.to_owned().into(), ..PutRequest::default() };
+    let put = PutRequest {
+        key: key.to_owned().into(),
+        value: value.to_owned().into(),
+        ..PutRequest::default()
+    };
     let identity = Identity::default();
     // Proposals of one member must not share an id.
     static ID: AtomicU64 = AtomicU64::new(1);
     let id = ID.fetch_add(1, Ordering::Relaxed);
-    Proposal { id, proposed_at_ms: 0, has_turn: false, identity, command: Command::Put(put) }.encode()
+    Proposal {
+        id,
+        proposed_at_ms: 0,
+        has_turn: false,
+        identity,
+        command: Command::Put(put),
+    }
+    .encode()
 }
 
 /// A deadline that only a hanging test reaches.

@@ -1,4 +1,5 @@
-//! A member on real files, the WAL's directory and the LSM store, after an orderly end and after a kill.
+//! A member on real files, the WAL's directory and the LSM store, after an orderly end and after a
+//! kill.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,13 @@ impl ApplySink for Nowhere {
 
 async fn open(dir: &std::path::Path, config: Config) -> (Handle, Tasks, state::Reader) {
     let place: Arc<dyn StorePlace> = Arc::new(FjallPlace::at(dir.join("state")).unwrap());
-    let machine = Machine::open(place.clone(), Options { flush_bytes: 64 * 1024 }).unwrap();
+    let machine = Machine::open(
+        place.clone(),
+        Options {
+            flush_bytes: 64 * 1024,
+        },
+    )
+    .unwrap();
     let reader = machine.reader();
     let log = LogPlace::on_disk(dir.join("wal")).open().unwrap();
     let parts = Parts {
@@ -43,15 +50,26 @@ async fn put_all(handle: &Handle, keys: std::ops::Range<u32>) {
 
 fn keys(reader: &state::Reader) -> i64 {
     let all = model::KeyRange::From(bytes::Bytes::from_static(b"\0"));
-    reader.range(&model::RangeRequest { count_only: true, ..model::RangeRequest::new(all) }).unwrap().count
+    reader
+        .range(&model::RangeRequest {
+            count_only: true,
+            ..model::RangeRequest::new(all)
+        })
+        .unwrap()
+        .count
 }
 
 /// A copy of a running member's files, as a kill at this moment would leave them.
 fn copy(from: &std::path::Path, to: &std::path::Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
-        let (from, to) = (entry.as_ref().unwrap().path(), to.join(entry.unwrap().file_name()));
-        if from.is_dir() { copy(&from, &to) } else { assert!(std::fs::copy(&from, &to).is_ok()) }
+        let from = entry.as_ref().unwrap().path();
+        let to = to.join(entry.unwrap().file_name());
+        if from.is_dir() {
+            copy(&from, &to)
+        } else {
+            assert!(std::fs::copy(&from, &to).is_ok())
+        }
     }
 }
 
@@ -73,7 +91,14 @@ async fn a_member_comes_back_from_its_files() {
     drop((handle, reader));
     tasks.shutdown().await.unwrap();
 
-    let (handle, tasks, reader) = open(left.path(), Config { members: BTreeMap::new(), ..config() }).await;
+    let (handle, tasks, reader) = open(
+        left.path(),
+        Config {
+            members: BTreeMap::new(),
+            ..config()
+        },
+    )
+    .await;
     handle.read_index(soon()).await.unwrap();
     assert_eq!(keys(&reader), 1_100);
     drop((handle, reader));

@@ -14,13 +14,17 @@ use crate::{HashSource, KeysHash, PeerMetrics};
 /// The metrics of `member` about its calls with `other`.
 fn counted(cluster: &Cluster, member: u64, other: u64) -> PeerMetrics {
     let peers = cluster.at(member).handle.measured().peers;
-    peers.into_iter().find(|peer| peer.member == id(other)).unwrap_or_default()
+    peers
+        .into_iter()
+        .find(|peer| peer.member == id(other))
+        .unwrap_or_default()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_sides_count_the_bytes_between_them() {
     let cluster = Cluster::calm(&[1, 2, 3]).await;
-    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
     let value = "v".repeat(10_000);
     cluster.at(follower).put("k", &value).await;
     let there = counted(&cluster, leader, follower);
@@ -43,7 +47,8 @@ async fn both_sides_count_the_bytes_between_them() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn heartbeats_are_timed_and_those_that_fail_are_counted() {
     let cluster = Cluster::calm(&[1, 2, 3]).await;
-    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
     let until = async |what: &str, is_so: &dyn Fn(&PeerMetrics) -> bool| {
         let deadline = soon();
         while !is_so(&counted(&cluster, leader, follower)) {
@@ -54,7 +59,10 @@ async fn heartbeats_are_timed_and_those_that_fail_are_counted() {
     until("no heartbeat was timed", &|peer| peer.round_trips.count > 0).await;
     let failed = counted(&cluster, leader, follower).heartbeats_failed;
     cluster.wires.cut(&super::cluster::url(follower));
-    until("no failure was counted", &|peer| peer.heartbeats_failed > failed && peer.sent_failures > 0).await;
+    until("no failure was counted", &|peer| {
+        peer.heartbeats_failed > failed && peer.sent_failures > 0
+    })
+    .await;
     cluster.shutdown().await;
 }
 
@@ -64,7 +72,10 @@ struct OddHashes;
 impl HashSource for OddHashes {
     fn hash(&self, revision: Revision, _deadline: Instant) -> BoxFuture<'static, Option<KeysHash>> {
         let number = u32::try_from(revision.get()).unwrap();
-        let hash = KeysHash { hash: number, compact_revision: Revision::new(3) };
+        let hash = KeysHash {
+            hash: number,
+            compact_revision: Revision::new(3),
+        };
         future::ready(Some(hash).filter(|_| number <= 10)).boxed()
     }
 }
@@ -72,12 +83,26 @@ impl HashSource for OddHashes {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_tells_its_checksum_if_it_has_one() {
     let cluster = Cluster::calm(&[1, 2, 3]).await;
-    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
     let handle = &cluster.at(leader).handle;
     let ask = |revision| handle.hash_of(id(follower), Revision::new(revision), soon());
-    assert_eq!(ask(7).await, None, "the member has no source of checksums yet");
-    cluster.at(follower).handle.serve_hashes(Arc::new(OddHashes));
-    assert_eq!(ask(7).await, Some(KeysHash { hash: 7, compact_revision: Revision::new(3) }));
+    assert_eq!(
+        ask(7).await,
+        None,
+        "the member has no source of checksums yet"
+    );
+    cluster
+        .at(follower)
+        .handle
+        .serve_hashes(Arc::new(OddHashes));
+    assert_eq!(
+        ask(7).await,
+        Some(KeysHash {
+            hash: 7,
+            compact_revision: Revision::new(3)
+        })
+    );
     assert_eq!(ask(11).await, None);
     cluster.wires.cut(&super::cluster::url(follower));
     assert_eq!(ask(7).await, None, "it cannot be reached");

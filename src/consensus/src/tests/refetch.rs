@@ -13,7 +13,9 @@ use crate::{Error, ProposeError};
 fn damaged() -> MemoryPlace {
     let storage = MemoryStorage::new();
     let mark = Bytes::from_static(b"quorate\0");
-    storage.ingest(&mut std::iter::once((Bytes::from_static(&[0]), Some(mark)))).unwrap();
+    storage
+        .ingest(&mut std::iter::once((Bytes::from_static(&[0]), Some(mark))))
+        .unwrap();
     MemoryPlace::over(Arc::new(storage))
 }
 
@@ -32,8 +34,14 @@ async fn a_state_that_is_gone_or_damaged_is_fetched_from_another_member() {
         cluster.at(leader).put("while it is away", "1").await;
         cluster.start(member).await;
         cluster.caught_up(member, leader).await;
-        assert!(cluster.at(member).handle.term() >= vote, "its votes are kept");
-        assert_eq!(cluster.at(member).reader.hash().unwrap(), cluster.at(leader).reader.hash().unwrap());
+        assert!(
+            cluster.at(member).handle.term() >= vote,
+            "its votes are kept"
+        );
+        assert_eq!(
+            cluster.at(member).reader.hash().unwrap(),
+            cluster.at(leader).reader.hash().unwrap()
+        );
         cluster.put_past_snapshots(member, "back").await;
         // The fetched state survives a restart.
         cluster.stop(member).await;
@@ -47,7 +55,8 @@ async fn a_state_that_is_gone_or_damaged_is_fetched_from_another_member() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_state_further_than_the_own_log_is_fetched_too() {
     let mut cluster = Cluster::with_snapshots_every(&[1, 2, 3], 100).await;
-    let (leader, member) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let member = cluster.follower().await;
     cluster.at(leader).put("k", "before").await;
     cluster.caught_up(member, leader).await;
     cluster.stop(member).await;
@@ -57,7 +66,10 @@ async fn a_state_further_than_the_own_log_is_fetched_too() {
     // Either member may be asked.
     cluster.caught_up(6 - leader - member, leader).await;
     cluster.start(member).await;
-    assert!(cluster.at(member).reader.hash().unwrap() == cluster.at(leader).reader.hash().unwrap(), "at once");
+    assert!(
+        cluster.at(member).reader.hash().unwrap() == cluster.at(leader).reader.hash().unwrap(),
+        "at once"
+    );
     cluster.put_past_snapshots(member, "after").await;
     cluster.stop(member).await;
     cluster.start(member).await;
@@ -67,20 +79,27 @@ async fn a_state_further_than_the_own_log_is_fetched_too() {
 }
 
 impl Cluster {
-    /// Writes through a member to which the leader may still be about to send its state, including this write.
+    /// Writes through a member to which the leader may still be about to send its state, including
+    /// this write.
     async fn put_past_snapshots(&self, member: u64, value: &str) {
-        while let Err(error) = self.at(member).handle.propose(put("k", value), soon()).await {
+        while let Err(error) = self
+            .at(member)
+            .handle
+            .propose(put("k", value), soon())
+            .await
+        {
             assert_eq!(error, ProposeError::Overtaken);
         }
     }
 }
 
-/// If a write reaches its member inside a snapshot, the client gets an error at once and does not wait for a reply that
-/// never comes.
+/// If a write reaches its member inside a snapshot, the client gets an error at once and does not
+/// wait for a reply that never comes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_that_came_back_in_a_snapshot_is_of_unknown_outcome_at_once() {
     let cluster = Cluster::with_snapshots_every(&[1, 2, 3], 100).await;
-    let (leader, member) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let member = cluster.follower().await;
     cluster.at(member).put("k", "before").await;
     cluster.wires.starve(&url(member));
     let handle = cluster.at(member).handle.clone();
@@ -94,7 +113,14 @@ async fn a_write_that_came_back_in_a_snapshot_is_of_unknown_outcome_at_once() {
     };
     tokio::time::timeout_at(soon(), is_written).await.unwrap();
     let log = cluster.disks[&leader].log();
-    let first_segment = || log.fs.list(&log.dir).unwrap().into_iter().filter(|name| name.ends_with(".wal")).min();
+    let first_segment = || {
+        log.fs
+            .list(&log.dir)
+            .unwrap()
+            .into_iter()
+            .filter(|name| name.ends_with(".wal"))
+            .min()
+    };
     let segment = first_segment();
     for round in 0.. {
         cluster.write_more_than_logs_keep(leader, round).await;
@@ -103,7 +129,10 @@ async fn a_write_that_came_back_in_a_snapshot_is_of_unknown_outcome_at_once() {
         }
     }
     cluster.wires.feed(&url(member));
-    assert_eq!(overtaken.await.unwrap().unwrap_err(), ProposeError::Overtaken);
+    assert_eq!(
+        overtaken.await.unwrap().unwrap_err(),
+        ProposeError::Overtaken
+    );
     assert_eq!(cluster.at(member).get("k").as_deref(), Some("after"));
     cluster.shutdown().await;
 }
@@ -114,7 +143,10 @@ async fn without_other_members_a_complete_log_rebuilds_a_damaged_state() {
     let member = disks.start().await;
     member.put("k", "v").await;
     member.stop().await;
-    let disks = Disks { place: damaged(), ..disks };
+    let disks = Disks {
+        place: damaged(),
+        ..disks
+    };
     for _ in 0..2 {
         let member = disks.start().await;
         member.handle.read_index(soon()).await.unwrap();
@@ -135,9 +167,13 @@ async fn without_other_members_a_lost_state_is_refused_with_the_members_that_wer
     cluster.wires.cut(&url(member));
     for (place, is_behind) in [(MemoryPlace::new(), true), (damaged(), false)] {
         cluster.disks.get_mut(&member).unwrap().place = place;
-        let Err(error) = cluster.try_start(member).await else { panic!("started without a state") };
+        let Err(error) = cluster.try_start(member).await else {
+            panic!("started without a state")
+        };
         let said = error.to_string();
-        let Error::StateNotFetched { lost, tried } = error else { panic!("{said}") };
+        let Error::StateNotFetched { lost, tried } = error else {
+            panic!("{said}")
+        };
         match *lost {
             Error::LogBehindState { applied: None, .. } => assert!(is_behind),
             Error::State(Fault::Damaged(_)) => assert!(!is_behind),

@@ -1,4 +1,5 @@
-//! Restarts of a member: after an orderly end, after a crash, and with directories that do not belong together.
+//! Restarts of a member: after an orderly end, after a crash, and with directories that do not
+//! belong together.
 
 use std::time::Duration;
 
@@ -10,11 +11,15 @@ use super::{Disks, Member, config, soon};
 use crate::{Config, Error, LogPlace};
 
 async fn put_numbered(member: &Member, range: std::ops::Range<u64>) {
-    futures::future::join_all(range.map(|n| async move { member.put(&format!("k{n}"), &n.to_string()).await })).await;
+    futures::future::join_all(
+        range.map(|n| async move { member.put(&format!("k{n}"), &n.to_string()).await }),
+    )
+    .await;
 }
 
-/// Writes more than the 5,000 entries that are kept for peers, plus one batch of purging. It continues, because a flush
-/// begins only with a write, and covers the entries applied by then. Returns the number of writes.
+/// Writes more than the 5,000 entries that are kept for peers, plus one batch of purging. It
+/// continues, because a flush begins only with a write, and covers the entries applied by then.
+/// Returns the number of writes.
 async fn write_until_purged(member: &Member) -> u64 {
     let mut written = 0;
     let data = member.handle.raft.data_metrics();
@@ -28,7 +33,11 @@ async fn write_until_purged(member: &Member) -> u64 {
 
 fn assert_numbered(member: &Member, range: std::ops::Range<u64>) {
     for n in range {
-        assert_eq!(member.get(&format!("k{n}")), Some(n.to_string()), "k{n} was acknowledged");
+        assert_eq!(
+            member.get(&format!("k{n}")),
+            Some(n.to_string()),
+            "k{n} was acknowledged"
+        );
     }
 }
 
@@ -40,10 +49,21 @@ async fn after_an_orderly_end_there_is_nothing_to_replay() {
     member.stop().await;
 
     let member = disks.start().await;
-    assert!(member.batches.lock().iter().all(|batch| batch.changes.is_empty()), "a flushed state needs no replay");
+    assert!(
+        member
+            .batches
+            .lock()
+            .iter()
+            .all(|batch| batch.changes.is_empty()),
+        "a flushed state needs no replay"
+    );
     assert_numbered(&member, 0..100);
     let committed = member.put("k", "v").await;
-    assert_eq!(committed.log_id.term, Term::new(2), "a leader that restarts must be elected again");
+    assert_eq!(
+        committed.log_id.term,
+        Term::new(2),
+        "a leader that restarts must be elected again"
+    );
     member.stop().await;
 }
 
@@ -57,7 +77,10 @@ async fn after_a_power_cut_a_confirmed_read_sees_everything_acknowledged() {
     cut.power_cycle(wal::SurvivingWrites::Nothing);
     member.stop().await;
 
-    let disks = Disks { fs: cut, ..Disks::new() };
+    let disks = Disks {
+        fs: cut,
+        ..Disks::new()
+    };
     let member = disks.start().await;
     member.handle.read_index(soon()).await.unwrap();
     assert_numbered(&member, 0..300);
@@ -70,11 +93,19 @@ async fn k08_an_answer_is_given_only_when_its_entry_is_on_the_platter() {
     let member = disks.start().await;
     for n in 0..50 {
         let committed = member.put("k", &n.to_string()).await;
-        let cut = Disks { fs: disks.fs.fork(), ..disks.clone() };
+        let cut = Disks {
+            fs: disks.fs.fork(),
+            ..disks.clone()
+        };
         cut.fs.power_cycle(wal::SurvivingWrites::Nothing);
         let place = cut.log();
         let (_log, recovered) = wal::Log::open(place.fs, &place.dir, place.options).unwrap();
-        assert!(recovered.last.is_some_and(|last| last.index >= committed.log_id.index.get()), "{recovered:?}");
+        assert!(
+            recovered
+                .last
+                .is_some_and(|last| last.index >= committed.log_id.index.get()),
+            "{recovered:?}"
+        );
     }
     member.stop().await;
 }
@@ -87,9 +118,17 @@ async fn the_last_commit_is_marked_although_no_entry_follows() {
     let committed = member.put("k", "v").await;
     let marked = async {
         loop {
-            let place = Disks { fs: disks.fs.fork(), ..disks.clone() }.log();
+            let place = Disks {
+                fs: disks.fs.fork(),
+                ..disks.clone()
+            }
+            .log();
             let (_log, recovered) = wal::Log::open(place.fs, &place.dir, place.options).unwrap();
-            if recovered.state.commit.is_some_and(|commit| commit.index == committed.log_id.index.get()) {
+            if recovered
+                .state
+                .commit
+                .is_some_and(|commit| commit.index == committed.log_id.index.get())
+            {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -103,7 +142,11 @@ async fn the_last_commit_is_marked_although_no_entry_follows() {
 async fn a_member_dropped_without_a_word_comes_back() {
     let disks = Disks::new();
     for round in 0..5 {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .unwrap();
         let disks = disks.clone();
         let rounds = runtime.spawn(async move {
             let member = disks.start().await;
@@ -112,14 +155,22 @@ async fn a_member_dropped_without_a_word_comes_back() {
             put_numbered(&member, round * 20..(round + 1) * 20).await;
         });
         rounds.await.unwrap();
-        tokio::task::spawn_blocking(move || drop(runtime)).await.unwrap();
+        tokio::task::spawn_blocking(move || drop(runtime))
+            .await
+            .unwrap();
     }
 }
 
 #[tokio::test]
 async fn flushed_entries_are_purged_and_the_rest_of_the_log_stays_readable() {
     let disks = Disks::new();
-    let member = disks.try_start(Config { snapshot_count: 500, ..config() }).await.unwrap();
+    let member = disks
+        .try_start(Config {
+            snapshot_count: 500,
+            ..config()
+        })
+        .await
+        .unwrap();
     let written = write_until_purged(&member).await;
     member.stop().await;
 
@@ -131,7 +182,13 @@ async fn flushed_entries_are_purged_and_the_rest_of_the_log_stays_readable() {
 
 #[tokio::test]
 async fn few_large_entries_are_flushed_as_well() {
-    let member = Disks::new().try_start(Config { snapshot_bytes: 100_000, ..config() }).await.unwrap();
+    let member = Disks::new()
+        .try_start(Config {
+            snapshot_bytes: 100_000,
+            ..config()
+        })
+        .await
+        .unwrap();
     let flushed = async {
         while member.reader.export().unwrap().applied().is_none() {
             member.put("k", &"v".repeat(10_000)).await;
@@ -139,7 +196,10 @@ async fn few_large_entries_are_flushed_as_well() {
     };
     tokio::time::timeout_at(soon(), flushed).await.unwrap();
     let last = member.handle.status().last;
-    assert!(last.get() < 10_000, "{last:?} entries were flushed by their size");
+    assert!(
+        last.get() < 10_000,
+        "{last:?} entries were flushed by their size"
+    );
     member.stop().await;
 }
 
@@ -150,8 +210,16 @@ async fn a_directory_of_another_member_or_cluster_is_refused() {
     member.put("k", "v").await;
     member.stop().await;
 
-    let others =
-        [Config { cluster: ClusterId::new(0xbad), ..config() }, Config { member: MemberId::new(0xbad), ..config() }];
+    let others = [
+        Config {
+            cluster: ClusterId::new(0xbad),
+            ..config()
+        },
+        Config {
+            member: MemberId::new(0xbad),
+            ..config()
+        },
+    ];
     for other in others {
         let error = disks.try_start(other).await.err().unwrap();
         assert!(matches!(error, Error::ForeignData { .. }), "{error}");
@@ -165,9 +233,16 @@ async fn a_log_in_the_format_of_a_later_level_is_refused() {
     let disks = Disks::new();
     disks.start().await.stop().await;
     let LogPlace { fs, dir, .. } = disks.log();
-    let segment = fs.list(&dir).unwrap().into_iter().find(|name| name.ends_with(".wal")).unwrap();
+    let segment = fs
+        .list(&dir)
+        .unwrap()
+        .into_iter()
+        .find(|name| name.ends_with(".wal"))
+        .unwrap();
     let later = Level::NEWEST.next().get().to_le_bytes();
-    disks.fs.edit(&dir.join(segment), |bytes| bytes[8..12].copy_from_slice(&later));
+    disks.fs.edit(&dir.join(segment), |bytes| {
+        bytes[8..12].copy_from_slice(&later)
+    });
     let error = disks.log().open().unwrap_err();
     assert!(matches!(error, Error::UnsupportedLevel(_)), "{error}");
 }
@@ -179,27 +254,49 @@ async fn a_state_without_its_log_is_refused() {
     put_numbered(&member, 0..10).await;
     member.stop().await;
 
-    let alone = Disks { fs: wal::SimFs::new(), ..disks };
+    let alone = Disks {
+        fs: wal::SimFs::new(),
+        ..disks
+    };
     let error = alone.try_start(config()).await.err().unwrap();
-    assert!(matches!(error, Error::StateAheadOfLog { last: None, .. }), "{error}");
-    assert_eq!(error.to_string(), "the state has applied entry 1.11, but the log ends at nothing");
+    assert!(
+        matches!(error, Error::StateAheadOfLog { last: None, .. }),
+        "{error}"
+    );
+    assert_eq!(
+        error.to_string(),
+        "the state has applied entry 1.11, but the log ends at nothing"
+    );
 }
 
 #[tokio::test]
 async fn a_purged_log_without_its_state_is_refused() {
     let disks = Disks::new();
-    let member = disks.try_start(Config { snapshot_count: 500, ..config() }).await.unwrap();
+    let member = disks
+        .try_start(Config {
+            snapshot_count: 500,
+            ..config()
+        })
+        .await
+        .unwrap();
     write_until_purged(&member).await;
     member.stop().await;
 
-    let alone = Disks { place: MemoryPlace::new(), ..disks };
+    let alone = Disks {
+        place: MemoryPlace::new(),
+        ..disks
+    };
     let error = alone.try_start(config()).await.err().unwrap();
-    assert!(matches!(error, Error::LogBehindState { applied: None, .. }), "{error}");
+    assert!(
+        matches!(error, Error::LogBehindState { applied: None, .. }),
+        "{error}"
+    );
 }
 
 #[tokio::test]
 async fn a_state_of_another_history_is_refused() {
-    let (one, other) = (Disks::new(), Disks::new());
+    let one = Disks::new();
+    let other = Disks::new();
     let member = one.start().await;
     put_numbered(&member, 0..10).await;
     member.stop().await;
@@ -209,7 +306,13 @@ async fn a_state_of_another_history_is_refused() {
     put_numbered(&member, 0..5).await;
     member.stop().await;
 
-    let mixed = Disks { fs: one.fs, ..other };
+    let mixed = Disks {
+        fs: one.fs,
+        ..other
+    };
     let error = mixed.try_start(config()).await.err().unwrap();
-    assert!(matches!(error, Error::StateConflictsWithLog { .. }), "{error}");
+    assert!(
+        matches!(error, Error::StateConflictsWithLog { .. }),
+        "{error}"
+    );
 }

@@ -17,7 +17,10 @@ async fn k17_a_member_that_is_far_behind_gets_two_snapshots_if_necessary() {
         cluster.write_more_than_logs_keep(leader, round).await;
         cluster.start(behind).await;
         cluster.caught_up(behind, leader).await;
-        assert_eq!(cluster.at(behind).reader.hash().unwrap(), cluster.at(leader).reader.hash().unwrap());
+        assert_eq!(
+            cluster.at(behind).reader.hash().unwrap(),
+            cluster.at(leader).reader.hash().unwrap()
+        );
         cluster.at(behind).put("k", "back").await;
         // The received snapshot survives a restart.
         cluster.stop(behind).await;
@@ -28,8 +31,8 @@ async fn k17_a_member_that_is_far_behind_gets_two_snapshots_if_necessary() {
     cluster.shutdown().await;
 }
 
-/// No connection lasts long enough for the whole snapshot. It arrives because each connection continues where the last
-/// one broke.
+/// No connection lasts long enough for the whole snapshot. It arrives because each connection
+/// continues where the last one broke.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_arrives_although_every_connection_breaks() {
     let mut cluster = Cluster::with_snapshots_every(&[1, 2, 3], 100).await;
@@ -37,14 +40,20 @@ async fn a_snapshot_arrives_although_every_connection_breaks() {
     let behind = cluster.follower().await;
     cluster.stop(behind).await;
     for key in 0..10 {
-        cluster.at(leader).put(&format!("large{key}"), &"x".repeat(100_000)).await;
+        cluster
+            .at(leader)
+            .put(&format!("large{key}"), &"x".repeat(100_000))
+            .await;
     }
     cluster.write_more_than_logs_keep(leader, 0).await;
     // The head and one chunk.
     cluster.wires.break_snapshots_after(2);
     cluster.start(behind).await;
     cluster.caught_up(behind, leader).await;
-    assert_eq!(cluster.at(behind).reader.hash().unwrap(), cluster.at(leader).reader.hash().unwrap());
+    assert_eq!(
+        cluster.at(behind).reader.hash().unwrap(),
+        cluster.at(leader).reader.hash().unwrap()
+    );
     cluster.shutdown().await;
 }
 
@@ -53,14 +62,20 @@ async fn a_snapshot_arrives_although_every_connection_breaks() {
 async fn a_snapshot_goes_on_although_its_connection_lived_for_long() {
     in_virtual_time(async |execution| {
         let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 100).await;
-        let (leader, behind) = (cluster.leader().await, cluster.follower().await);
+        let leader = cluster.leader().await;
+        let behind = cluster.follower().await;
         cluster.stop(behind).await;
         for key in 0..10 {
-            cluster.at(leader).put(&format!("large{key}"), &"x".repeat(100_000)).await;
+            cluster
+                .at(leader)
+                .put(&format!("large{key}"), &"x".repeat(100_000))
+                .await;
         }
         cluster.write_more_than_logs_keep(leader, 0).await;
         // The head and three chunks: more than a minute.
-        cluster.wires.slow_down(&url(behind), Duration::from_secs(20));
+        cluster
+            .wires
+            .slow_down(&url(behind), Duration::from_secs(20));
         cluster.wires.break_snapshots_after(4);
         cluster.start(behind).await;
         let target = cluster.at(leader).handle.status().applied;
@@ -73,7 +88,8 @@ async fn a_snapshot_goes_on_although_its_connection_lived_for_long() {
     .await;
 }
 
-/// The entries written during the transfer of a snapshot come from the log, regardless of their number.
+/// The entries written during the transfer of a snapshot come from the log, regardless of their
+/// number.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_gets_a_snapshot_gets_the_rest_from_the_log() {
     let mut cluster = Cluster::with_snapshots_every(&[1, 2, 3], 100).await;
@@ -121,7 +137,8 @@ async fn an_absent_member_does_not_keep_the_log() {
 async fn a_slow_member_does_not_keep_the_log() {
     in_virtual_time(async |execution| {
         let cluster = Cluster::run_by(execution, &[1, 2, 3], 100).await;
-        let (leader, slow) = (cluster.leader().await, cluster.follower().await);
+        let leader = cluster.leader().await;
+        let slow = cluster.follower().await;
         cluster.wires.slow_down(&url(slow), Duration::from_secs(10));
         cluster.write_much(leader, 0).await;
         let behind = cluster.at(leader).handle.status().last;
@@ -143,7 +160,8 @@ async fn a_slow_member_does_not_keep_the_log() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k28_a_full_disk_keeps_no_log_for_others() {
     let mut cluster = Cluster::with_snapshots_every(&[1, 2, 3], 100).await;
-    let (old, full) = (cluster.leader().await, cluster.follower().await);
+    let old = cluster.leader().await;
+    let full = cluster.follower().await;
     cluster.stop(full).await;
     let storage = cluster.exchange_store(full);
     cluster.start(full).await;
@@ -175,7 +193,8 @@ async fn k28_a_full_disk_keeps_no_log_for_others() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k28_a_member_without_space_for_its_state_takes_the_leaders() {
     let mut cluster = Cluster::with_snapshots_every(&[1, 2, 3], 100).await;
-    let (leader, full) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let full = cluster.follower().await;
     cluster.stop(full).await;
     let storage = cluster.exchange_store(full);
     cluster.start(full).await;

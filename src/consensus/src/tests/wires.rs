@@ -1,5 +1,5 @@
-//! Simulated connections between members in one process. A call reaches the member that is plugged in at the URL,
-//! unless the wire is cut.
+//! Simulated connections between members in one process. A call reaches the member that is plugged
+//! in at the URL, unless the wire is cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -62,8 +62,8 @@ impl Wires {
         self.shared.lock().closed.remove(url);
     }
 
-    /// Blocks further entries to the member at `url`, but neither heartbeats nor its own calls. Entries in transit
-    /// arrive.
+    /// Blocks further entries to the member at `url`, but neither heartbeats nor its own calls.
+    /// Entries in transit arrive.
     pub(crate) fn starve(&self, url: &str) {
         self.shared.lock().starved.insert(url.to_owned());
     }
@@ -72,8 +72,8 @@ impl Wires {
         self.shared.lock().starved.remove(url);
     }
 
-    /// Delays each message with entries, or with a part of the state, to the member at `url`; the next one waits for
-    /// it.
+    /// Delays each message with entries, or with a part of the state, to the member at `url`; the
+    /// next one waits for it.
     pub(crate) fn slow_down(&self, url: &str, pause: Duration) {
         self.shared.lock().slow.insert(url.to_owned(), pause);
     }
@@ -108,13 +108,20 @@ pub(crate) struct Outlet {
 
 impl Dialer for Outlet {
     fn dial(&self, urls: &[String]) -> Arc<dyn Peer> {
-        Arc::new(Wire { outlet: self.clone(), url: urls.first().cloned().unwrap_or_default() })
+        Arc::new(Wire {
+            outlet: self.clone(),
+            url: urls.first().cloned().unwrap_or_default(),
+        })
     }
 }
 
 impl Dialer for Wires {
     fn dial(&self, urls: &[String]) -> Arc<dyn Peer> {
-        Outlet { wires: self.clone(), own_url: String::new() }.dial(urls)
+        Outlet {
+            wires: self.clone(),
+            own_url: String::new(),
+        }
+        .dial(urls)
     }
 }
 
@@ -127,12 +134,23 @@ struct Wire {
 impl Wire {
     fn is_cut(&self) -> bool {
         let shared = self.outlet.wires.shared.lock();
-        shared.cut.contains(&self.url) || shared.cut.contains(&self.outlet.own_url) || shared.closed.contains(&self.url)
+        shared.cut.contains(&self.url)
+            || shared.cut.contains(&self.outlet.own_url)
+            || shared.closed.contains(&self.url)
     }
 
     fn peer(&self) -> Result<Arc<dyn Peer>, CallError> {
-        let plugged = self.outlet.wires.shared.lock().plugged.get(&self.url).cloned();
-        plugged.filter(|_| !self.is_cut()).ok_or_else(|| CallError::Unreachable("cut".to_owned()))
+        let plugged = self
+            .outlet
+            .wires
+            .shared
+            .lock()
+            .plugged
+            .get(&self.url)
+            .cloned();
+        plugged
+            .filter(|_| !self.is_cut())
+            .ok_or_else(|| CallError::Unreachable("cut".to_owned()))
     }
 
     fn pass<T: Send + 'static>(&self, call: impl FnOnce(&dyn Peer) -> Answer<T>) -> Answer<T> {
@@ -142,14 +160,21 @@ impl Wire {
         };
         async move {
             let answer = answer.await;
-            if wire.is_cut() { Err(CallError::Interrupted("cut".to_owned())) } else { answer }
+            if wire.is_cut() {
+                Err(CallError::Interrupted("cut".to_owned()))
+            } else {
+                answer
+            }
         }
         .boxed()
     }
 }
 
 /// Passes one message after the other, with the wire's delay.
-fn paced<T: Send + 'static>(wire: Wire, frames: stream::BoxStream<'static, T>) -> stream::BoxStream<'static, T> {
+fn paced<T: Send + 'static>(
+    wire: Wire,
+    frames: stream::BoxStream<'static, T>,
+) -> stream::BoxStream<'static, T> {
     let pause = move || wire.outlet.wires.shared.lock().slow.get(&wire.url).copied();
     let late = move |frame| {
         let pause = pause();
@@ -164,22 +189,35 @@ fn paced<T: Send + 'static>(wire: Wire, frames: stream::BoxStream<'static, T>) -
 }
 
 /// Ends when the wire is cut.
-fn while_whole<T: Send + 'static>(wire: Wire, frames: stream::BoxStream<'static, T>) -> stream::BoxStream<'static, T> {
-    frames.take_while(move |_| future::ready(!wire.is_cut())).boxed()
+fn while_whole<T: Send + 'static>(
+    wire: Wire,
+    frames: stream::BoxStream<'static, T>,
+) -> stream::BoxStream<'static, T> {
+    frames
+        .take_while(move |_| future::ready(!wire.is_cut()))
+        .boxed()
 }
 
 impl Peer for Wire {
-    fn append(&self, requests: Requests<pb::AppendRequest>, idle: Duration) -> Answer<Responses<pb::AppendResponse>> {
+    fn append(
+        &self,
+        requests: Requests<pb::AppendRequest>,
+        idle: Duration,
+    ) -> Answer<Responses<pb::AppendResponse>> {
         let wire = self.clone();
-        let is_starved = move |wire: &Self| wire.outlet.wires.shared.lock().starved.contains(&wire.url);
+        let is_starved =
+            move |wire: &Self| wire.outlet.wires.shared.lock().starved.contains(&wire.url);
         if is_starved(self) {
             return future::ready(Err(CallError::Unreachable("starved".to_owned()))).boxed();
         }
         let eater = self.clone();
-        let requests =
-            while_whole(self.clone(), requests).take_while(move |_| future::ready(!is_starved(&eater))).boxed();
+        let requests = while_whole(self.clone(), requests)
+            .take_while(move |_| future::ready(!is_starved(&eater)))
+            .boxed();
         let requests = paced(self.clone(), requests);
-        self.pass(|peer| peer.append(requests, idle)).map(|opened| opened.map(|all| while_whole(wire, all))).boxed()
+        self.pass(|peer| peer.append(requests, idle))
+            .map(|opened| opened.map(|all| while_whole(wire, all)))
+            .boxed()
     }
 
     fn call(&self, call: PeerCall, timeout: Duration) -> Answer<PeerReply> {
@@ -195,10 +233,15 @@ impl Peer for Wire {
         self.pass(|peer| peer.probe(timeout))
     }
 
-    fn snapshot(&self, chunks: Requests<pb::SnapshotChunk>, idle: Duration) -> Answer<pb::SnapshotResponse> {
+    fn snapshot(
+        &self,
+        chunks: Requests<pb::SnapshotChunk>,
+        idle: Duration,
+    ) -> Answer<pb::SnapshotResponse> {
         let frames_max = self.outlet.wires.shared.lock().snapshot_frames_max;
         let is_broken = Arc::new(AtomicBool::new(false));
-        let (breaks, mut frames) = (is_broken.clone(), 0);
+        let breaks = is_broken.clone();
+        let mut frames = 0;
         let wires = self.outlet.wires.clone();
         let chunks = while_whole(self.clone(), chunks).take_while(move |chunk| {
             if let Some(pb::snapshot_chunk::Part::Head(head)) = &chunk.part {
@@ -212,13 +255,23 @@ impl Peer for Wire {
         let chunks = paced(self.clone(), chunks.boxed());
         let answer = self.pass(|peer| peer.snapshot(chunks, idle));
         let interrupted = move |answer| {
-            if is_broken.load(Ordering::Relaxed) { Err(CallError::Interrupted("broken".to_owned())) } else { answer }
+            if is_broken.load(Ordering::Relaxed) {
+                Err(CallError::Interrupted("broken".to_owned()))
+            } else {
+                answer
+            }
         };
         answer.map(interrupted).boxed()
     }
 
-    fn fetch(&self, request: pb::FetchRequest, idle: Duration) -> Answer<Responses<pb::SnapshotChunk>> {
+    fn fetch(
+        &self,
+        request: pb::FetchRequest,
+        idle: Duration,
+    ) -> Answer<Responses<pb::SnapshotChunk>> {
         let wire = self.clone();
-        self.pass(|peer| peer.fetch(request, idle)).map(|opened| opened.map(|all| while_whole(wire, all))).boxed()
+        self.pass(|peer| peer.fetch(request, idle))
+            .map(|opened| opened.map(|all| while_whole(wire, all)))
+            .boxed()
     }
 }

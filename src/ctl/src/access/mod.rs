@@ -10,6 +10,8 @@ use crate::exit::Exit;
 fn only<'a>(words: &'a [String], kind: &str, command: &str) -> Result<&'a str, Exit> {
     match words {
         [name] => Ok(name),
-        _ => Err(Exit::bad_args(format!("{kind} {command} command requires {kind} name as its argument"))),
+        _ => Err(Exit::bad_args(format!(
+            "{kind} {command} command requires {kind} name as its argument"
+        ))),
     }
 }

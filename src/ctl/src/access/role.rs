@@ -1,6 +1,8 @@
 //! Command `role`: roles and their permissions.
 
-use etcd_client::pb::{AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, permission};
+use etcd_client::pb::{
+    AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, permission,
+};
 
 use crate::access::only;
 use crate::context::Context;
@@ -15,7 +17,10 @@ pub(crate) async fn run(context: &Context, task: &Role) -> Result<(), Exit> {
         Role::List => return context.out.show_message(&client.role_list().await?),
         Role::Get(words) => {
             let name = only(&words.words, "role", "get")?;
-            return context.out.show(&RoleShown { name, response: &client.role_get(name).await? });
+            return context.out.show(&RoleShown {
+                name,
+                response: &client.role_get(name).await?,
+            });
         }
         Role::Add(words) => {
             let role = only(&words.words, "role", "add")?;
@@ -46,10 +51,21 @@ async fn grant(context: &Context, flags: &Permission) -> Result<Confirmation, Ex
         _ => return Err(Exit::bad_args(format!("invalid permission type: {kind}"))),
     };
     let (key, range_end) = permitted(key, end, flags)?;
-    let perm = etcd_client::pb::Permission { perm_type: kind.into(), key, range_end };
-    let request = AuthRoleGrantPermissionRequest { name: role.clone(), perm: Some(perm) };
+    let perm = etcd_client::pb::Permission {
+        perm_type: kind.into(),
+        key,
+        range_end,
+    };
+    let request = AuthRoleGrantPermissionRequest {
+        name: role.clone(),
+        perm: Some(perm),
+    };
     let response = context.client.role_grant_permission(request).await?;
-    Ok(Confirmation::new(format!("Role {role} updated"), response.header, &response))
+    Ok(Confirmation::new(
+        format!("Role {role} updated"),
+        response.header,
+        &response,
+    ))
 }
 
 async fn revoke(context: &Context, flags: &Permission) -> Result<Confirmation, Exit> {
@@ -64,19 +80,31 @@ async fn revoke(context: &Context, flags: &Permission) -> Result<Confirmation, E
     } else {
         format!("range {}", range(&key, &range_end))
     };
-    let request = AuthRoleRevokePermissionRequest { role: role.clone(), key, range_end };
+    let request = AuthRoleRevokePermissionRequest {
+        role: role.clone(),
+        key,
+        range_end,
+    };
     let response = context.client.role_revoke_permission(request).await?;
-    Ok(Confirmation::new(format!("Permission of {what} is revoked from role {role}"), response.header, &response))
+    Ok(Confirmation::new(
+        format!("Permission of {what} is revoked from role {role}"),
+        response.header,
+        &response,
+    ))
 }
 
 /// The range of keys that a permission covers.
 fn permitted(key: &str, end: &[String], flags: &Permission) -> Result<Range, Exit> {
     match end {
-        _ if flags.prefix && flags.from_key => {
-            Err(Exit::bad_args("--from-key and --prefix flags are mutually exclusive"))
-        }
-        [_] if flags.prefix => Err(Exit::bad_args("unexpected endkey argument with --prefix flag")),
-        [_] if flags.from_key => Err(Exit::bad_args("unexpected endkey argument with --from-key flag")),
+        _ if flags.prefix && flags.from_key => Err(Exit::bad_args(
+            "--from-key and --prefix flags are mutually exclusive",
+        )),
+        [_] if flags.prefix => Err(Exit::bad_args(
+            "unexpected endkey argument with --prefix flag",
+        )),
+        [_] if flags.from_key => Err(Exit::bad_args(
+            "unexpected endkey argument with --from-key flag",
+        )),
         [] | [_] => Ok(bounds(key, end.first(), flags.prefix, flags.from_key)),
         _ => Err(Exit::bad_args("too many arguments")),
     }

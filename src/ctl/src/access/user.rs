@@ -24,23 +24,39 @@ pub(crate) async fn run(context: &Context, task: &User) -> Result<(), Exit> {
         User::Passwd(flags) => {
             let name = only(&flags.words, "user", "passwd")?.to_owned();
             let password = password(&name, flags.interactive)?;
-            let request = AuthUserChangePasswordRequest { name, password, ..AuthUserChangePasswordRequest::default() };
+            let request = AuthUserChangePasswordRequest {
+                name,
+                password,
+                ..AuthUserChangePasswordRequest::default()
+            };
             let response = client.user_change_password(request).await?;
             Confirmation::new("Password updated".to_owned(), response.header, &response)
         }
         User::GrantRole(words) => {
             let [user, role] = &words.words[..] else {
-                return Err(Exit::bad_args("user grant command requires user name and role name as its argument"));
+                return Err(Exit::bad_args(
+                    "user grant command requires user name and role name as its argument",
+                ));
             };
             let response = client.user_grant_role(user, role).await?;
-            Confirmation::new(format!("Role {role} is granted to user {user}"), response.header, &response)
+            Confirmation::new(
+                format!("Role {role} is granted to user {user}"),
+                response.header,
+                &response,
+            )
         }
         User::RevokeRole(words) => {
             let [user, role] = &words.words[..] else {
-                return Err(Exit::bad_args("user revoke-role requires user name and role name as its argument"));
+                return Err(Exit::bad_args(
+                    "user revoke-role requires user name and role name as its argument",
+                ));
             };
             let response = client.user_revoke_role(user, role).await?;
-            Confirmation::new(format!("Role {role} is revoked from user {user}"), response.header, &response)
+            Confirmation::new(
+                format!("Role {role} is revoked from user {user}"),
+                response.header,
+                &response,
+            )
         }
     };
     context.out.show(&confirmation)
@@ -60,38 +76,65 @@ async fn add(context: &Context, flags: &UserAdd) -> Result<Confirmation, Exit> {
     } else {
         (word, password(word, flags.interactive)?)
     };
-    let options = Some(UserAddOptions { no_password: flags.no_password });
-    let request = AuthUserAddRequest { name: name.to_owned(), password, options, ..AuthUserAddRequest::default() };
+    let options = Some(UserAddOptions {
+        no_password: flags.no_password,
+    });
+    let request = AuthUserAddRequest {
+        name: name.to_owned(),
+        password,
+        options,
+        ..AuthUserAddRequest::default()
+    };
     let response = context.client.user_add(request).await?;
-    Ok(Confirmation::new(format!("User {name} created"), response.header, &response))
+    Ok(Confirmation::new(
+        format!("User {name} created"),
+        response.header,
+        &response,
+    ))
 }
 
 /// Asks for a password twice on the terminal, or reads the first word from stdin.
 fn password(name: &str, interactive: bool) -> Result<String, Exit> {
     if !interactive {
         let mut line = String::new();
-        std::io::stdin().read_line(&mut line).map_err(|error| Exit::io(&error))?;
-        return Ok(line.split_whitespace().next().unwrap_or_default().to_owned());
+        std::io::stdin()
+            .read_line(&mut line)
+            .map_err(|error| Exit::io(&error))?;
+        return Ok(line
+            .split_whitespace()
+            .next()
+            .unwrap_or_default()
+            .to_owned());
     }
     let first = ask(&format!("Password of {name}: "))?;
     if first.is_empty() {
         return Err(Exit::bad_args("empty password"));
     }
     let second = ask(&format!("Type password of {name} again for confirmation: "))?;
-    if first == second { Ok(first) } else { Err(Exit::bad_args("given passwords are different")) }
+    if first == second {
+        Ok(first)
+    } else {
+        Err(Exit::bad_args("given passwords are different"))
+    }
 }
 
 async fn get(context: &Context, flags: &UserGet) -> Result<(), Exit> {
     let name = only(&flags.words, "user", "get")?;
     let response = context.client.user_get(name).await?;
     if !flags.detail {
-        return context.out.show(&UserShown { name, response: &response });
+        return context.out.show(&UserShown {
+            name,
+            response: &response,
+        });
     }
     write(format!("User: {name}\n").as_bytes())?;
     for role in &response.roles {
         write(b"\n")?;
         let response = context.client.role_get(role).await?;
-        context.out.show(&RoleShown { name: role, response: &response })?;
+        context.out.show(&RoleShown {
+            name: role,
+            response: &response,
+        })?;
     }
     Ok(())
 }

@@ -26,10 +26,21 @@ pub(crate) async fn endpoints(context: &Context, of_cluster: bool) -> Result<Vec
     if !of_cluster {
         return Ok(context.client.endpoints().to_vec());
     }
-    let members = context.client.member_list(MemberListRequest { linearizable: true }).await.map_err(|error| {
-        Exit::failed(format!("failed to fetch endpoints from etcd cluster member list: {}", text_of(&error)))
-    })?;
-    Ok(members.members.into_iter().flat_map(|member| member.client_ur_ls).collect())
+    let members = context
+        .client
+        .member_list(MemberListRequest { linearizable: true })
+        .await
+        .map_err(|error| {
+            Exit::failed(format!(
+                "failed to fetch endpoints from etcd cluster member list: {}",
+                text_of(&error)
+            ))
+        })?;
+    Ok(members
+        .members
+        .into_iter()
+        .flat_map(|member| member.client_ur_ls)
+        .collect())
 }
 
 async fn health(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
@@ -40,7 +51,11 @@ async fn health(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
         asked.push(tokio::spawn(async move {
             let began = Instant::now();
             let error = ill(&client).await;
-            Health { endpoint, took: began.elapsed(), error }
+            Health {
+                endpoint,
+                took: began.elapsed(),
+                error,
+            }
         }));
     }
     let mut found = Vec::new();
@@ -51,12 +66,19 @@ async fn health(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
     if context.out.format == Format::Simple {
         for health in &healths.0 {
             if let Some(error) = &health.error {
-                eprintln!("{} is unhealthy: failed to commit proposal: {error}", health.endpoint);
+                eprintln!(
+                    "{} is unhealthy: failed to commit proposal: {error}",
+                    health.endpoint
+                );
             }
         }
     }
     context.out.show(&healths)?;
-    if healths.0.iter().any(|health| health.error.is_some()) { Err(Exit::failed("unhealthy cluster")) } else { Ok(()) }
+    if healths.0.iter().any(|health| health.error.is_some()) {
+        Err(Exit::failed("unhealthy cluster"))
+    } else {
+        Ok(())
+    }
 }
 
 /// The problem of a member, if it has one: it cannot read with a quorum, or it has alarms.
@@ -66,11 +88,19 @@ async fn ill(client: &Client) -> Option<String> {
         Err(error) if !is_denied(&error) => return Some(text_of(&error)),
         Ok(_) | Err(_) => {}
     }
-    let all = AlarmRequest { action: AlarmAction::Get.into(), member_id: 0, alarm: AlarmType::None.into() };
+    let all = AlarmRequest {
+        action: AlarmAction::Get.into(),
+        member_id: 0,
+        alarm: AlarmType::None.into(),
+    };
     match client.alarm(all).await {
         Ok(response) if response.alarms.is_empty() => None,
         Ok(response) => {
-            let names: Vec<_> = response.alarms.iter().map(|alarm| alarm.alarm().as_str_name()).collect();
+            let names: Vec<_> = response
+                .alarms
+                .iter()
+                .map(|alarm| alarm.alarm().as_str_name())
+                .collect();
             Some(format!("Active Alarm(s): {} ", names.join(" ")))
         }
         Err(error) if is_denied(&error) => None,
@@ -79,30 +109,45 @@ async fn ill(client: &Client) -> Option<String> {
 }
 
 async fn status(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
-    let (found, failed) = ask_each(context, endpoints, "status", async |member| member.status().await).await?;
+    let (found, failed) = ask_each(context, endpoints, "status", async |member| {
+        member.status().await
+    })
+    .await?;
     context.out.show(&Statuses(found))?;
-    if failed.is_some() { Err(Exit::said()) } else { Ok(()) }
+    if failed.is_some() {
+        Err(Exit::said())
+    } else {
+        Ok(())
+    }
 }
 
 async fn hashes(context: &Context, endpoints: &[String], revision: i64) -> Result<(), Exit> {
-    let (found, failed) = ask_each(context, endpoints, "hash", async |member| member.hash_kv(revision).await).await?;
+    let (found, failed) = ask_each(context, endpoints, "hash", async |member| {
+        member.hash_kv(revision).await
+    })
+    .await?;
     context.out.show(&Hashes(found))?;
     failed.map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// Asks each endpoint for its `subject`, and prints the errors. Returns the answers with their endpoints, and the last error.
+/// Asks each endpoint for its `subject`, and prints the errors. Returns the answers with their
+/// endpoints, and the last error.
 async fn ask_each<T>(
     context: &Context,
     endpoints: &[String],
     subject: &str,
     ask: impl AsyncFn(Client) -> Result<T, Error>,
 ) -> Result<(Vec<(String, T)>, Option<Error>), Exit> {
-    let (mut found, mut failed) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut failed = None;
     for endpoint in endpoints {
         match ask(context.client.only(endpoint)?).await {
             Ok(answer) => found.push((endpoint.clone(), answer)),
             Err(error) => {
-                eprintln!("Failed to get the {subject} of endpoint {endpoint} ({})", text_of(&error));
+                eprintln!(
+                    "Failed to get the {subject} of endpoint {endpoint} ({})",
+                    text_of(&error)
+                );
                 failed = Some(error);
             }
         }

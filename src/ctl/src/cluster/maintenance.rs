@@ -12,7 +12,11 @@ use crate::number::unsigned;
 use crate::show::Confirmation;
 use crate::stdout::write;
 
-const ALL: AlarmRequest = AlarmRequest { action: AlarmAction::Get as i32, member_id: 0, alarm: AlarmType::None as i32 };
+const ALL: AlarmRequest = AlarmRequest {
+    action: AlarmAction::Get as i32,
+    member_id: 0,
+    alarm: AlarmType::None as i32,
+};
 
 pub(crate) async fn alarms(context: &Context) -> Result<(), Exit> {
     context.out.show_message(&context.client.alarm(ALL).await?)
@@ -21,10 +25,17 @@ pub(crate) async fn alarms(context: &Context) -> Result<(), Exit> {
 /// Clears all alarms, one by one.
 pub(crate) async fn disarm(context: &Context) -> Result<(), Exit> {
     let all = context.client.alarm(ALL).await?;
-    let mut cleared = AlarmResponse { header: all.header, alarms: Vec::new() };
+    let mut cleared = AlarmResponse {
+        header: all.header,
+        alarms: Vec::new(),
+    };
     for alarm in all.alarms {
         let action = AlarmAction::Deactivate.into();
-        let request = AlarmRequest { action, member_id: alarm.member_id, alarm: alarm.alarm };
+        let request = AlarmRequest {
+            action,
+            member_id: alarm.member_id,
+            alarm: alarm.alarm,
+        };
         let response = context.client.alarm(request).await?;
         cleared.header = response.header;
         cleared.alarms.extend(response.alarms);
@@ -39,7 +50,10 @@ pub(crate) async fn defrag(context: &Context, flags: &Defrag) -> Result<(), Exit
             Ok(_) => write(format!("Finished defragmenting etcd member[{endpoint}]\n").as_bytes())?,
             Err(error) => {
                 failed = true;
-                eprintln!("Failed to defragment etcd member[{endpoint}] ({})", text_of(&error));
+                eprintln!(
+                    "Failed to defragment etcd member[{endpoint}] ({})",
+                    text_of(&error)
+                );
             }
         }
     }
@@ -48,7 +62,9 @@ pub(crate) async fn defrag(context: &Context, flags: &Defrag) -> Result<(), Exit
 
 /// Transfers leadership. Only the leader accepts the request, so it must be among the endpoints.
 pub(crate) async fn move_leader(context: &Context, words: &Positional) -> Result<(), Exit> {
-    let [target] = &words.words[..] else { return Err(Exit::bad_args("move-leader command needs 1 argument")) };
+    let [target] = &words.words[..] else {
+        return Err(Exit::bad_args("move-leader command needs 1 argument"));
+    };
     let target = unsigned(target, 16).map_err(Exit::bad_args)?;
     let endpoints = context.client.endpoints();
     for endpoint in endpoints {
@@ -57,10 +73,15 @@ pub(crate) async fn move_leader(context: &Context, words: &Positional) -> Result
         let own = status.header.map_or(0, |header| header.member_id);
         if own == status.leader {
             client.move_leader(target).await?;
-            return write(format!("Leadership transferred from {own:x} to {target:x}\n").as_bytes());
+            return write(
+                format!("Leadership transferred from {own:x} to {target:x}\n").as_bytes(),
+            );
         }
     }
-    Err(Exit::bad_args(format!("no leader endpoint given at [{}]", endpoints.join(" "))))
+    Err(Exit::bad_args(format!(
+        "no leader endpoint given at [{}]",
+        endpoints.join(" ")
+    )))
 }
 
 /// Validates, enables or cancels a downgrade of the cluster.
@@ -76,7 +97,18 @@ pub(crate) async fn downgrade(context: &Context, task: &Downgrade) -> Result<(),
         (_, []) => return Err(Exit::bad_args("TARGET_VERSION not provided")),
         (_, _) => return Err(Exit::bad_args("too many arguments")),
     };
-    let response = context.client.downgrade(DowngradeRequest { action: action.into(), version }).await?;
-    let text = format!("Downgrade {name} success, cluster version {}", response.version);
-    context.out.show(&Confirmation::new(text, response.header, &response))
+    let response = context
+        .client
+        .downgrade(DowngradeRequest {
+            action: action.into(),
+            version,
+        })
+        .await?;
+    let text = format!(
+        "Downgrade {name} success, cluster version {}",
+        response.version
+    );
+    context
+        .out
+        .show(&Confirmation::new(text, response.header, &response))
 }

@@ -1,4 +1,5 @@
-//! Command `snapshot save`: saves the state of one member to a file. The file gets its name only when it is complete and its checksum is right.
+//! Command `snapshot save`: saves the state of one member to a file. The file gets its name only
+//! when it is complete and its checksum is right.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -19,7 +20,9 @@ const BLOCK_BYTES: u64 = 512;
 const CHECKSUM_BYTES: usize = 32;
 
 pub(crate) async fn save(context: &Context, words: &Positional) -> Result<(), Exit> {
-    let [path] = &words.words[..] else { return Err(Exit::bad_args("snapshot save expects one argument")) };
+    let [path] = &words.words[..] else {
+        return Err(Exit::bad_args("snapshot save expects one argument"));
+    };
     // Only etcdctl insists on one.
     if context.namespace.is_none() && context.client.endpoints().len() != 1 {
         let endpoints = context.client.endpoints().join(" ");
@@ -43,7 +46,13 @@ pub(crate) async fn save(context: &Context, words: &Positional) -> Result<(), Ex
 async fn receive(mut snapshot: Snapshot, path: &Path) -> Result<(), Exit> {
     let failed = |error: std::io::Error| Exit::io(&error);
     // Only the owner may read the file: it has all values, and the hashes of passwords.
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path).map_err(failed)?;
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)
+        .map_err(failed)?;
     let mut hash = Sha256::new();
     let mut tail = Vec::new();
     let mut length = 0_u64;
@@ -59,7 +68,9 @@ async fn receive(mut snapshot: Snapshot, path: &Path) -> Result<(), Exit> {
     file.sync_all().map_err(failed)?;
     let checksum: [u8; CHECKSUM_BYTES] = hash.finalize().into();
     if length % BLOCK_BYTES != CHECKSUM_BYTES as u64 || tail != checksum {
-        return Err(Exit::failed("the received snapshot is damaged: its checksum is wrong"));
+        return Err(Exit::failed(
+            "the received snapshot is damaged: its checksum is wrong",
+        ));
     }
     Ok(())
 }

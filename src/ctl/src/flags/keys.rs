@@ -115,8 +115,9 @@ pub(crate) struct Watch {
     /// A key, or all keys from KEY up to RANGE_END, which is not included
     #[arg(value_name = "KEY [RANGE_END]")]
     pub(crate) words: Vec<String>,
-    /// Command to run for each event. As in etcdctl, ETCD_WATCH_KEY, ETCD_WATCH_VALUE and ETCD_WATCH_EVENT_TYPE have quotes and escapes, such as
-    /// "a\n"; ETCD_WATCH_REVISION is a number
+    /// Command to run for each event. As in etcdctl, ETCD_WATCH_KEY, ETCD_WATCH_VALUE and
+    /// ETCD_WATCH_EVENT_TYPE have quotes and escapes, such as "a\n"; ETCD_WATCH_REVISION is a
+    /// number
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) exec: Vec<String>,
     /// Reads lines "watch KEY ..." and "progress" from stdin
@@ -139,7 +140,10 @@ pub(crate) struct Watch {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Lease {
     /// Creates a lease
-    #[command(mut_arg("words", named("TTL", "Seconds until the lease expires, unless it is renewed")))]
+    #[command(mut_arg(
+        "words",
+        named("TTL", "Seconds until the lease expires, unless it is renewed")
+    ))]
     Grant(Positional),
     /// Ends a lease and deletes its keys
     #[command(mut_arg("words", named("LEASE_ID", "Lease, as \"lease list\" prints it")))]
@@ -175,7 +179,11 @@ pub(crate) struct Lock {
     /// Name of the lock
     pub(crate) name: Option<String>,
     /// Command to run while the lock is held
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
+    #[arg(
+        trailing_var_arg = true,
+        allow_hyphen_values = true,
+        value_name = "COMMAND"
+    )]
     pub(crate) exec: Vec<String>,
     /// Seconds until the lock is free if this program is killed
     #[arg(long, default_value_t = 10)]

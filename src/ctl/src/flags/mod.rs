@@ -1,7 +1,8 @@
 //! Flags of all commands, in etcdctl's form, and the tree of commands for clap.
 //!
-//! clap does not parse two forms that etcdctl accepts: flags of a command before it, and switches with a value such as `--prefix=true`.
-//! [`with_command_first`] moves the former. [`parsed`] changes the tree for the latter. Help and completions have the tree without this change.
+//! clap does not parse two forms that etcdctl accepts: flags of a command before it, and switches
+//! with a value such as `--prefix=true`. [`with_command_first`] moves the former. [`parsed`]
+//! changes the tree for the latter. Help and completions have the tree without this change.
 
 use std::time::Duration;
 
@@ -21,10 +22,12 @@ mod recipes;
 
 pub(crate) use access::{Auth, Permission, Role, User, UserAdd, UserGet};
 pub(crate) use cluster::{
-    Alarm, Check, Completion, Defrag, Downgrade, Endpoint, EndpointTask, Member, MemberAdd, MemberList, Snapshot,
-    Workload,
+    Alarm, Check, Completion, Defrag, Downgrade, Endpoint, EndpointTask, Member, MemberAdd,
+    MemberList, Snapshot, Workload,
 };
-pub(crate) use keys::{Compaction, Del, Elect, Get, KeepAlive, Lease, Lock, MakeMirror, Put, TimeToLive, Txn, Watch};
+pub(crate) use keys::{
+    Compaction, Del, Elect, Get, KeepAlive, Lease, Lock, MakeMirror, Put, TimeToLive, Txn, Watch,
+};
 pub(crate) use positional::Positional;
 pub(crate) use recipes::{Config, Follow, Queue, Recipe, Release, Schedule, Session, Take};
 
@@ -39,7 +42,12 @@ const FORMATS: [&str; 5] = ["fields", "json", "protobuf", "simple", "table"];
 
 /// A client of etcd's API, as etcdctl is.
 #[derive(Debug, Parser)]
-#[command(name = "etcdctl", disable_version_flag = true, args_override_self = true, infer_subcommands = true)]
+#[command(
+    name = "etcdctl",
+    disable_version_flag = true,
+    args_override_self = true,
+    infer_subcommands = true
+)]
 pub(crate) struct Ctl {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -52,10 +60,12 @@ pub(crate) struct Ctl {
     pub(crate) turn: Turn,
 }
 
-// Flags of `lock` and `elect` that etcdctl does not have. clap would take a doc comment here for the description of the two commands.
+// Flags of `lock` and `elect` that etcdctl does not have. clap would take a doc comment here for
+// the description of the two commands.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Turn {
-    /// Longest wait; 0s tries once. If another client still holds the lock or leads, the exit code is 124
+    /// Longest wait; 0s tries once. If another client still holds the lock or leads, the exit code
+    /// is 124
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub(crate) wait: Option<Duration>,
     /// Name of this client, which others see in "quorate list" [default: the host name]
@@ -68,16 +78,41 @@ pub(crate) struct Turn {
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
     /// Members to connect to, as URLs or HOST:PORT (quorate: also from QUORATE)
-    #[arg(long, global = true, env = "ETCDCTL_ENDPOINTS", value_delimiter = ',', default_value = "127.0.0.1:2379")]
+    #[arg(
+        long,
+        global = true,
+        env = "ETCDCTL_ENDPOINTS",
+        value_delimiter = ',',
+        default_value = "127.0.0.1:2379"
+    )]
     pub(crate) endpoints: Vec<String>,
     /// Domain whose DNS SRV records list the endpoints, instead of --endpoints
-    #[arg(short = 'd', long, global = true, env = "ETCDCTL_DISCOVERY_SRV", default_value_t, hide_default_value = true)]
+    #[arg(
+        short = 'd',
+        long,
+        global = true,
+        env = "ETCDCTL_DISCOVERY_SRV",
+        default_value_t,
+        hide_default_value = true
+    )]
     pub(crate) discovery_srv: String,
     /// Name in the SRV records, for several clusters in one domain: _etcd-client-NAME._tcp
-    #[arg(long, global = true, env = "ETCDCTL_DISCOVERY_SRV_NAME", default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        global = true,
+        env = "ETCDCTL_DISCOVERY_SRV_NAME",
+        default_value = "",
+        hide_default_value = true
+    )]
     pub(crate) discovery_srv_name: String,
-    /// Accepts endpoints without TLS from DNS; with =false, certificates must be valid for the domain
-    #[arg(long, global = true, env = "ETCDCTL_INSECURE_DISCOVERY", default_value_t = true)]
+    /// Accepts endpoints without TLS from DNS; with =false, certificates must be valid for the
+    /// domain
+    #[arg(
+        long,
+        global = true,
+        env = "ETCDCTL_INSECURE_DISCOVERY",
+        default_value_t = true
+    )]
     pub(crate) insecure_discovery: bool,
     /// Timeout of a connection attempt
     #[arg(long, global = true, env = "ETCDCTL_DIAL_TIMEOUT", default_value = "2s", value_parser = duration::parse)]
@@ -92,13 +127,29 @@ pub(crate) struct Global {
     #[arg(long, global = true, env = "ETCDCTL_KEEPALIVE_TIMEOUT", default_value = "6s", value_parser = duration::parse)]
     pub(crate) keepalive_timeout: Duration,
     /// Maximum size of a request, in bytes. 0: 2 MiB
-    #[arg(long, global = true, env = "ETCDCTL_MAX_REQUEST_BYTES", default_value_t = 0)]
+    #[arg(
+        long,
+        global = true,
+        env = "ETCDCTL_MAX_REQUEST_BYTES",
+        default_value_t = 0
+    )]
     pub(crate) max_request_bytes: usize,
     /// Maximum size of a response, in bytes. 0: unlimited
-    #[arg(long, global = true, env = "ETCDCTL_MAX_RECV_BYTES", default_value_t = 0)]
+    #[arg(
+        long,
+        global = true,
+        env = "ETCDCTL_MAX_RECV_BYTES",
+        default_value_t = 0
+    )]
     pub(crate) max_recv_bytes: usize,
     /// Output format: fields, json, protobuf, simple or table
-    #[arg(short = 'w', long, global = true, env = "ETCDCTL_WRITE_OUT", default_value = "simple")]
+    #[arg(
+        short = 'w',
+        long,
+        global = true,
+        env = "ETCDCTL_WRITE_OUT",
+        default_value = "simple"
+    )]
     pub(crate) write_out: String,
     /// Prints keys and values in hexadecimal
     #[arg(long, global = true, env = "ETCDCTL_HEX")]
@@ -118,7 +169,8 @@ pub(crate) struct Global {
     /// CA certificates for the certificates of servers, PEM
     #[arg(long, global = true, env = "ETCDCTL_CACERT")]
     pub(crate) cacert: Option<String>,
-    /// Accepts any server certificate: an attacker on the network can then read and change everything
+    /// Accepts any server certificate: an attacker on the network can then read and change
+    /// everything
     #[arg(long, global = true, env = "ETCDCTL_INSECURE_SKIP_TLS_VERIFY")]
     pub(crate) insecure_skip_tls_verify: bool,
     /// USER[:PASSWORD]; without a password, the program asks for it
@@ -127,8 +179,14 @@ pub(crate) struct Global {
     /// Password of --user
     #[arg(long, global = true, env = "ETCDCTL_PASSWORD", hide_env_values = true)]
     pub(crate) password: Option<String>,
-    /// JSON Web Token of the cluster, or access token of an external issuer, instead of --user (quorate: also from QUORATE_TOKEN)
-    #[arg(long, global = true, env = "ETCDCTL_AUTH_JWT_TOKEN", hide_env_values = true)]
+    /// JSON Web Token of the cluster, or access token of an external issuer, instead of --user
+    /// (quorate: also from QUORATE_TOKEN)
+    #[arg(
+        long,
+        global = true,
+        env = "ETCDCTL_AUTH_JWT_TOKEN",
+        hide_env_values = true
+    )]
     pub(crate) auth_jwt_token: Option<String>,
 }
 
@@ -141,8 +199,8 @@ pub(crate) enum Command {
     Put(Put),
     /// Deletes a key or a range of keys
     Del(Del),
-    /// Runs a transaction from stdin: comparisons, requests for the case that all are true, requests for the other case; a blank line
-    /// after each of the three
+    /// Runs a transaction from stdin: comparisons, requests for the case that all are true,
+    /// requests for the other case; a blank line after each of the three
     Txn(Txn),
     /// Removes the history before a revision
     #[command(alias = "compact")]
@@ -198,26 +256,50 @@ pub(crate) enum Command {
     Recipe(Recipe),
 }
 
-/// Returns the commands that the program has under this name. As [`ETCDCTL`], it has only those of etcdctl.
+/// Returns the commands that the program has under this name. As [`ETCDCTL`], it has only those of
+/// etcdctl.
 #[must_use]
 pub fn commands(name: &str) -> clap::Command {
     if name == ETCDCTL {
         return Ctl::command();
     }
-    let own_format = |flag: Arg| flag.visible_short_alias('o').value_parser(FORMATS).hide_possible_values(true);
-    let with_turn = |command: clap::Command| Turn::augment_args(command).after_help(EXIT_CODES_BESIDE_A_COMMAND);
-    let all = Ctl::command().mut_subcommand("lock", with_turn).mut_subcommand("elect", Turn::augment_args);
+    let own_format = |flag: Arg| {
+        flag.visible_short_alias('o')
+            .value_parser(FORMATS)
+            .hide_possible_values(true)
+    };
+    let with_turn = |command: clap::Command| {
+        Turn::augment_args(command).after_help(EXIT_CODES_BESIDE_A_COMMAND)
+    };
+    let all = Ctl::command()
+        .mut_subcommand("lock", with_turn)
+        .mut_subcommand("elect", Turn::augment_args);
     let all = Recipe::augment_subcommands(all).mut_arg("write_out", own_format);
-    // The client packages read the last variable of each row. It counts here if none of etcdctl's variables in the row is set.
+    // The client packages read the last variable of each row. It counts here if none of etcdctl's
+    // variables in the row is set.
     let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let variables = [
         ("endpoints", &["ETCDCTL_ENDPOINTS"][..], "QUORATE"),
-        ("auth_jwt_token", &["ETCDCTL_AUTH_JWT_TOKEN", "ETCDCTL_USER"], "QUORATE_TOKEN"),
+        (
+            "auth_jwt_token",
+            &["ETCDCTL_AUTH_JWT_TOKEN", "ETCDCTL_USER"],
+            "QUORATE_TOKEN",
+        ),
     ];
-    let counts = variables.into_iter().filter(|(_, etcdctl, own)| is_set(own) && !etcdctl.iter().any(is_set));
-    let all = counts.fold(all, |all, (flag, _, own)| all.mut_arg(flag, |flag| flag.env(own)));
-    let add_flag = |all: clap::Command, name: &str| all.mut_subcommand(name, |command| command.arg(Namespace::flag()));
-    ["lock", "elect", "list", "unlock", "config", "queue", "schedule", "session"].into_iter().fold(all, add_flag)
+    let counts = variables
+        .into_iter()
+        .filter(|(_, etcdctl, own)| is_set(own) && !etcdctl.iter().any(is_set));
+    let all = counts.fold(all, |all, (flag, _, own)| {
+        all.mut_arg(flag, |flag| flag.env(own))
+    });
+    let add_flag = |all: clap::Command, name: &str| {
+        all.mut_subcommand(name, |command| command.arg(Namespace::flag()))
+    };
+    [
+        "lock", "elect", "list", "unlock", "config", "queue", "schedule", "session",
+    ]
+    .into_iter()
+    .fold(all, add_flag)
 }
 
 impl Ctl {
@@ -233,18 +315,29 @@ impl Ctl {
         }
         let namespace = Namespace::given(matches);
         let turn = match matches.subcommand() {
-            Some(("lock" | "elect", flags)) if namespace.is_some() => Turn::from_arg_matches(flags)?,
+            Some(("lock" | "elect", flags)) if namespace.is_some() => {
+                Turn::from_arg_matches(flags)?
+            }
             _ => Turn::default(),
         };
-        let command = if matches.subcommand_name().is_some_and(Recipe::has_subcommand) {
+        let command = if matches
+            .subcommand_name()
+            .is_some_and(Recipe::has_subcommand)
+        {
             Command::Recipe(Recipe::from_arg_matches(matches)?)
         } else {
             Command::from_arg_matches(matches)?
         };
-        Ok(Self { global, command, namespace, turn })
+        Ok(Self {
+            global,
+            command,
+            namespace,
+            turn,
+        })
     }
 
-    /// Whether the exit code is that of a user's program. As etcdctl, this program keeps etcdctl's codes.
+    /// Whether the exit code is that of a user's program. As etcdctl, this program keeps etcdctl's
+    /// codes.
     pub(crate) fn passes_on_exit_code(&self) -> bool {
         let program = match &self.command {
             Command::Lock(flags) => &flags.exec,
@@ -255,36 +348,62 @@ impl Ctl {
     }
 }
 
-/// Returns the index of the command in `arguments`. The first argument is the program's name, and flags of clients may stand before the command. None
-/// if there is no command, or if another flag stands there.
+/// Returns the index of the command in `arguments`. The first argument is the program's name, and
+/// flags of clients may stand before the command. None if there is no command, or if another flag
+/// stands there.
 #[must_use]
 pub fn command_at(arguments: &[String]) -> Option<usize> {
     let all = commands(arguments.first()?);
     let mut at = 1;
     loop {
-        let Some(flag) = arguments.get(at)?.strip_prefix('-') else { return Some(at) };
-        at += if !matches!(flag, "h" | "-help") && has_next(&all, flag)? { 2 } else { 1 };
+        let Some(flag) = arguments.get(at)?.strip_prefix('-') else {
+            return Some(at);
+        };
+        at += if !matches!(flag, "h" | "-help") && has_next(&all, flag)? {
+            2
+        } else {
+            1
+        };
     }
 }
 
-/// Whether the next argument is the value of a flag, which is here without its first `-`. None: neither the command nor its subcommands have it. A
-/// long name after a single `-` belongs to a server, as in `-data-dir`.
+/// Whether the next argument is the value of a flag, which is here without its first `-`. None:
+/// neither the command nor its subcommands have it. A long name after a single `-` belongs to a
+/// server, as in `-data-dir`.
 fn has_next(command: &clap::Command, flag: &str) -> Option<bool> {
-    let (name, has_own) = flag.split_once('=').map_or((flag, false), |(name, _)| (name, true));
+    let (name, has_own) = flag
+        .split_once('=')
+        .map_or((flag, false), |(name, _)| (name, true));
     let letter = name.parse::<char>().ok();
     let is_named = |known: &&Arg| match name.strip_prefix('-') {
         Some(long) => known.get_long() == Some(long),
-        None => letter.zip(known.get_short_and_visible_aliases()).is_some_and(|(letter, all)| all.contains(&letter)),
+        None => letter
+            .zip(known.get_short_and_visible_aliases())
+            .is_some_and(|(letter, all)| all.contains(&letter)),
     };
-    let known = command.get_arguments().find(is_named).map(|known| known.get_action().takes_values() && !has_own);
-    known.or_else(|| command.get_subcommands().find_map(|subcommand| has_next(subcommand, flag)))
+    let known = command
+        .get_arguments()
+        .find(is_named)
+        .map(|known| known.get_action().takes_values() && !has_own);
+    known.or_else(|| {
+        command
+            .get_subcommands()
+            .find_map(|subcommand| has_next(subcommand, flag))
+    })
 }
 
-/// Moves flags from before the command to after it. Only there does clap accept the flags of that command.
+/// Moves flags from before the command to after it. Only there does clap accept the flags of that
+/// command.
 pub(crate) fn with_command_first(mut arguments: Vec<String>) -> Vec<String> {
-    let Some(begin) = command_at(&arguments) else { return arguments };
-    let (mut end, mut command) = (begin, commands(&arguments[0]));
-    while let Some(next) = arguments.get(end).and_then(|word| subcommand(&command, word)) {
+    let Some(begin) = command_at(&arguments) else {
+        return arguments;
+    };
+    let mut end = begin;
+    let mut command = commands(&arguments[0]);
+    while let Some(next) = arguments
+        .get(end)
+        .and_then(|word| subcommand(&command, word))
+    {
         (end, command) = (end + 1, next);
     }
     arguments[1..end].rotate_left(begin - 1);
@@ -293,16 +412,27 @@ pub(crate) fn with_command_first(mut arguments: Vec<String>) -> Vec<String> {
 
 /// Finds a subcommand by its name, or by an unambiguous prefix of it.
 fn subcommand(command: &clap::Command, word: &str) -> Option<clap::Command> {
-    let mut begun = command.get_subcommands().filter(|subcommand| subcommand.get_name().starts_with(word));
+    let mut begun = command
+        .get_subcommands()
+        .filter(|subcommand| subcommand.get_name().starts_with(word));
     let by_name = command.find_subcommand(word);
-    by_name.or_else(|| begun.next().filter(|_| begun.next().is_none())).cloned()
+    by_name
+        .or_else(|| begun.next().filter(|_| begun.next().is_none()))
+        .cloned()
 }
 
 /// Parses the arguments of a command. Switches may have a value.
-pub(crate) fn parsed(command: &clap::Command, arguments: Vec<String>) -> Result<ArgMatches, clap::Error> {
+pub(crate) fn parsed(
+    command: &clap::Command,
+    arguments: Vec<String>,
+) -> Result<ArgMatches, clap::Error> {
     let parsed = with_values(command.clone()).try_get_matches_from(&arguments);
     parsed.map_err(|error| match error.kind() {
-        ErrorKind::DisplayHelp => command.clone().try_get_matches_from(arguments).err().unwrap_or(error),
+        ErrorKind::DisplayHelp => command
+            .clone()
+            .try_get_matches_from(arguments)
+            .err()
+            .unwrap_or(error),
         _ => error,
     })
 }
@@ -313,8 +443,16 @@ fn with_values(command: clap::Command) -> clap::Command {
         if !matches!(flag.get_action(), ArgAction::SetTrue) {
             return flag;
         }
-        let flag = if flag.get_default_values().is_empty() { flag.default_value("false") } else { flag };
-        let flag = flag.action(ArgAction::Set).num_args(0..=1).require_equals(true).default_missing_value("true");
+        let flag = if flag.get_default_values().is_empty() {
+            flag.default_value("false")
+        } else {
+            flag
+        };
+        let flag = flag
+            .action(ArgAction::Set)
+            .num_args(0..=1)
+            .require_equals(true)
+            .default_missing_value("true");
         flag.value_parser(BoolishValueParser::new())
     };
     command.mut_args(with_value).mut_subcommands(with_values)

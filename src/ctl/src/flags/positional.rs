@@ -2,7 +2,8 @@
 
 use clap::{Arg, Args};
 
-/// Positional arguments of a command. The command checks their number, because etcdctl has its own error texts.
+/// Positional arguments of a command. The command checks their number, because etcdctl has its own
+/// error texts.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Positional {
     #[arg(value_name = "ARGUMENT")]

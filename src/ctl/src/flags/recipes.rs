@@ -1,4 +1,5 @@
-//! Flags of the commands that etcdctl does not have: `list`, `unlock`, `config`, `queue`, `schedule` and `session`. They use the REST API.
+//! Flags of the commands that etcdctl does not have: `list`, `unlock`, `config`, `queue`,
+//! `schedule` and `session`. They use the REST API.
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -16,14 +17,16 @@ const CONFIG_SET: &str = "Application and environment, such as shop/prod";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Recipe {
-    /// Lists what a namespace has: locks with their holders, elections with their leaders, queues, sessions and all else
+    /// Lists what a namespace has: locks with their holders, elections with their leaders, queues,
+    /// sessions and all else
     #[command(after_help = EXIT_CODES)]
     List {
         /// Kinds to list, such as: locks elections sessions [default: all]
         #[arg(value_name = "KIND")]
         kinds: Vec<String>,
     },
-    /// Breaks a lock that another client holds. The next client in the queue gets it at once, while the holder still learns of it
+    /// Breaks a lock that another client holds. The next client in the queue gets it at once, while
+    /// the holder still learns of it
     #[command(after_help = EXIT_CODES)]
     Unlock {
         name: String,
@@ -60,8 +63,9 @@ pub(crate) enum Config {
     Set {
         #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
         set: String,
-        /// The value is JSON, or else text; null deletes the item. An item that is a string stays a string. A number that JSON would change, such as
-        /// 1.10, becomes text. Without arguments, stdin has the edits as a JSON object
+        /// The value is JSON, or else text; null deletes the item. An item that is a string stays a
+        /// string. A number that JSON would change, such as 1.10, becomes text. Without arguments,
+        /// stdin has the edits as a JSON object
         #[arg(value_name = "KEY=VALUE")]
         edits: Vec<String>,
         /// Takes all values as text, also null
@@ -82,7 +86,8 @@ pub(crate) enum Config {
     Publish {
         #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
         set: String,
-        /// Publishes only if the draft has not changed since this revision, which "diff -o json" prints
+        /// Publishes only if the draft has not changed since this revision, which "diff -o json"
+        /// prints
         #[arg(long)]
         draft_revision: Option<i64>,
         #[command(flatten)]
@@ -97,13 +102,15 @@ pub(crate) enum Config {
     Rollback {
         #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
         set: String,
-        /// Version of the older release, which "releases" prints [default: the one that was live before]
+        /// Version of the older release, which "releases" prints [default: the one that was live
+        /// before]
         #[arg(value_name = "VERSION")]
         version: Option<u64>,
         #[command(flatten)]
         release: Release,
     },
-    /// Lists the clients whose sessions are open, with the release of each, and its error if it could not apply one
+    /// Lists the clients whose sessions are open, with the release of each, and its error if it
+    /// could not apply one
     Clients {
         #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
         set: String,
@@ -112,11 +119,13 @@ pub(crate) enum Config {
     Rollout {
         #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
         set: String,
-        /// "promote" gives the release to all clients now; "abort" withdraws it from all; "pause" stops the next steps; "resume" continues a paused
-        /// or halted rollout, and forgives earlier failures
+        /// "promote" gives the release to all clients now; "abort" withdraws it from all; "pause"
+        /// stops the next steps; "resume" continues a paused or halted rollout, and forgives
+        /// earlier failures
         #[arg(value_name = "ACTION", value_parser = ["promote", "abort", "pause", "resume"], hide_possible_values = true)]
         action: Option<String>,
-        /// Prints the progress until the rollout ends or waits for "promote". The exit code is 1 if it was halted, rolled back or aborted
+        /// Prints the progress until the rollout ends or waits for "promote". The exit code is 1 if
+        /// it was halted, rolled back or aborted
         #[arg(long)]
         wait: bool,
     },
@@ -128,14 +137,19 @@ pub(crate) enum Config {
 pub(crate) struct Follow {
     #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
     pub(crate) set: String,
-    /// Command that gets the values as JSON on standard input. Rollouts see whether it succeeds, and the end of its standard error if not. Without
-    /// a command, the values are printed
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
+    /// Command that gets the values as JSON on standard input. Rollouts see whether it succeeds,
+    /// and the end of its standard error if not. Without a command, the values are printed
+    #[arg(
+        trailing_var_arg = true,
+        allow_hyphen_values = true,
+        value_name = "COMMAND"
+    )]
     pub(crate) exec: Vec<String>,
     /// Name of this service in rollouts, different for each process [default: the host name]
     #[arg(long, requires = "exec", value_name = "NAME")]
     pub(crate) client: Option<String>,
-    /// Label by which a step of a rollout can select this service, such as canary=yes. Can be repeated
+    /// Label by which a step of a rollout can select this service, such as canary=yes. Can be
+    /// repeated
     #[arg(long, requires = "exec", value_name = "NAME=VALUE", value_parser = label)]
     pub(crate) label: Vec<(String, String)>,
 }
@@ -145,8 +159,10 @@ pub(crate) struct Release {
     /// Purpose of the release
     #[arg(short, long, default_value = "", hide_default_value = true)]
     pub(crate) message: String,
-    /// Reaches clients in steps, each when enough clients of the step before have applied the release. A step is a percentage of the clients, or
-    /// the clients with a label: canary=yes,10,100. If the last step is not 100, the other clients get the release with: config rollout APP/ENV promote
+    /// Reaches clients in steps, each when enough clients of the step before have applied the
+    /// release. A step is a percentage of the clients, or the clients with a label:
+    /// canary=yes,10,100. If the last step is not 100, the other clients get the release with:
+    /// config rollout APP/ENV promote
     #[arg(long, value_name = "STEP,...", value_delimiter = ',', value_parser = step)]
     pub(crate) steps: Vec<Value>,
     /// Reaction to a client that cannot apply the release
@@ -155,7 +171,8 @@ pub(crate) struct Release {
     /// Time for which enough clients must have the release before the next step begins, such as 10m
     #[arg(long, requires = "steps", value_name = "DURATION", value_parser = rest_duration)]
     pub(crate) bake: Option<String>,
-    /// Prints the progress until the rollout ends or waits for "promote". The exit code is 1 if it was halted, rolled back or aborted
+    /// Prints the progress until the rollout ends or waits for "promote". The exit code is 1 if it
+    /// was halted, rolled back or aborted
     #[arg(long, requires = "steps")]
     pub(crate) wait: bool,
     /// Aborts the rollout that is under way, if there is one, and withdraws its changes
@@ -199,9 +216,13 @@ pub(crate) enum Queue {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Take {
     pub(crate) queue: String,
-    /// Command that gets the message on standard input. If it succeeds, the message is removed; otherwise it can be taken again. Without a command,
-    /// the claim and the message are printed
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
+    /// Command that gets the message on standard input. If it succeeds, the message is removed;
+    /// otherwise it can be taken again. Without a command, the claim and the message are printed
+    #[arg(
+        trailing_var_arg = true,
+        allow_hyphen_values = true,
+        value_name = "COMMAND"
+    )]
     pub(crate) exec: Vec<String>,
     /// Time until the message can be taken again if this program is killed, or has no command
     #[arg(long, default_value = "60s", value_parser = rest_duration)]
@@ -250,7 +271,9 @@ pub(crate) enum Session {
 }
 
 fn label(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("a label has the form NAME=VALUE")?;
+    let (name, value) = text
+        .split_once('=')
+        .ok_or("a label has the form NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
@@ -260,8 +283,12 @@ fn step(text: &str) -> Result<Value, String> {
         let (name, value) = label(text)?;
         return Ok(json!({ "selector": { name: value } }));
     }
-    let percent = text.parse().ok().filter(|percent| (1..=100).contains(percent));
-    let percent: u32 = percent.ok_or("a step is a percentage from 1 to 100, or a label like canary=yes")?;
+    let percent = text
+        .parse()
+        .ok()
+        .filter(|percent| (1..=100).contains(percent));
+    let percent: u32 =
+        percent.ok_or("a step is a percentage from 1 to 100, or a label like canary=yes")?;
     Ok(json!({ "percent": percent }))
 }
 
@@ -271,7 +298,9 @@ fn config_set(text: &str) -> Result<String, String> {
     let is_name = |name: &str| !name.is_empty() && name.bytes().all(is_word);
     match text.split_once('/') {
         Some((app, env)) if is_name(app) && is_name(env) => Ok(text.to_owned()),
-        Some(_) | None => Err("a configuration has an application and an environment, like shop/prod".to_owned()),
+        Some(_) | None => {
+            Err("a configuration has an application and an environment, like shop/prod".to_owned())
+        }
     }
 }
 
@@ -282,7 +311,7 @@ fn rest_duration(text: &str) -> Result<String, String> {
 
 fn session_id(text: &str) -> Result<String, String> {
     let is_id = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_id
-        .then(|| text.to_owned())
-        .ok_or_else(|| "a session id has hexadecimal digits; \"session list\" prints them".to_owned())
+    is_id.then(|| text.to_owned()).ok_or_else(|| {
+        "a session id has hexadecimal digits; \"session list\" prints them".to_owned()
+    })
 }

@@ -17,12 +17,19 @@ pub(crate) async fn get(context: &Context, flags: &Get) -> Result<(), Exit> {
     let request = request(flags)?;
     let format = context.out.format;
     if flags.count_only && format != Format::Fields {
-        return Err(Exit::bad_args("--count-only is only for `--write-out=fields`"));
+        return Err(Exit::bad_args(
+            "--count-only is only for `--write-out=fields`",
+        ));
     }
     if flags.print_value_only && format != Format::Simple {
-        return Err(Exit::bad_args("print-value-only is only for `--write-out=simple`"));
+        return Err(Exit::bad_args(
+            "print-value-only is only for `--write-out=simple`",
+        ));
     }
-    let style = Style { value_only: flags.print_value_only, ..context.out.style };
+    let style = Style {
+        value_only: flags.print_value_only,
+        ..context.out.style
+    };
     Printer { format, style }.show_message(&context.client.range(request).await?)
 }
 
@@ -32,7 +39,11 @@ pub(crate) fn request(flags: &Get) -> Result<RangeRequest, Exit> {
     let serializable = match flags.consistency.as_str() {
         "l" => false,
         "s" => true,
-        other => return Err(Exit::bad_feature(format!("unknown consistency flag {other:?}"))),
+        other => {
+            return Err(Exit::bad_feature(format!(
+                "unknown consistency flag {other:?}"
+            )));
+        }
     };
     let sort_order = match flags.order.to_ascii_uppercase().as_str() {
         "ASCEND" => SortOrder::Ascend,
@@ -46,7 +57,12 @@ pub(crate) fn request(flags: &Get) -> Result<RangeRequest, Exit> {
         "MODIFY" => SortTarget::Mod,
         "VALUE" => SortTarget::Value,
         "VERSION" => SortTarget::Version,
-        _ => return Err(Exit::bad_feature(format!("bad sort target {}", flags.sort_by))),
+        _ => {
+            return Err(Exit::bad_feature(format!(
+                "bad sort target {}",
+                flags.sort_by
+            )));
+        }
     };
     Ok(RangeRequest {
         key,
@@ -66,14 +82,21 @@ pub(crate) fn request(flags: &Get) -> Result<RangeRequest, Exit> {
 }
 
 /// Makes a range from a key, an optional end, and the switches `--prefix` and `--from-key`.
-pub(crate) fn range(words: &[String], prefix: bool, from_key: bool, command: &str) -> Result<Range, Exit> {
+pub(crate) fn range(
+    words: &[String],
+    prefix: bool,
+    from_key: bool,
+    command: &str,
+) -> Result<Range, Exit> {
     if prefix && from_key {
-        return Err(Exit::bad_args("`--prefix` and `--from-key` cannot be set at the same time, choose one"));
+        return Err(Exit::bad_args(
+            "`--prefix` and `--from-key` cannot be set at the same time, choose one",
+        ));
     }
     match words {
-        [_, _] if prefix || from_key => {
-            Err(Exit::bad_args("too many arguments, only accept one argument when `--prefix` or `--from-key` is set"))
-        }
+        [_, _] if prefix || from_key => Err(Exit::bad_args(
+            "too many arguments, only accept one argument when `--prefix` or `--from-key` is set",
+        )),
         [key] | [key, _] => Ok(bounds(key, words.get(1), prefix, from_key)),
         _ => Err(Exit::bad_args(format!(
             "{command} command needs one argument as key and an optional argument as range_end"
@@ -81,13 +104,21 @@ pub(crate) fn range(words: &[String], prefix: bool, from_key: bool, command: &st
     }
 }
 
-/// Returns the range from a key to an end. Without an end, it has all keys with this prefix, all keys from this one on, or this key alone.
+/// Returns the range from a key to an end. Without an end, it has all keys with this prefix, all
+/// keys from this one on, or this key alone.
 pub(crate) fn bounds(key: &str, end: Option<&String>, prefix: bool, from_key: bool) -> Range {
     let key = Bytes::from(key.to_owned());
     match end {
         Some(end) => (key, Bytes::from(end.clone())),
         None if prefix => prefix_range(key),
-        None if from_key => (if key.is_empty() { Bytes::from_static(b"\0") } else { key }, Bytes::from_static(b"\0")),
+        None if from_key => (
+            if key.is_empty() {
+                Bytes::from_static(b"\0")
+            } else {
+                key
+            },
+            Bytes::from_static(b"\0"),
+        ),
         None => (key, Bytes::new()),
     }
 }
@@ -95,5 +126,12 @@ pub(crate) fn bounds(key: &str, end: Option<&String>, prefix: bool, from_key: bo
 /// Returns the range of all keys that begin with `prefix`. An empty prefix means all keys.
 pub(crate) fn prefix_range(prefix: Bytes) -> Range {
     let end = prefix_end(&prefix);
-    (if prefix.is_empty() { Bytes::from_static(b"\0") } else { prefix }, end)
+    (
+        if prefix.is_empty() {
+            Bytes::from_static(b"\0")
+        } else {
+            prefix
+        },
+        end,
+    )
 }

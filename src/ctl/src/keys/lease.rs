@@ -21,33 +21,53 @@ pub(crate) async fn run(context: &Context, task: &Lease) -> Result<(), Exit> {
 }
 
 async fn grant(context: &Context, words: &Positional) -> Result<(), Exit> {
-    let [ttl] = &words.words[..] else { return Err(Exit::bad_args("lease grant command needs TTL argument")) };
+    let [ttl] = &words.words[..] else {
+        return Err(Exit::bad_args("lease grant command needs TTL argument"));
+    };
     let ttl = signed(ttl, 10).map_err(|error| Exit::bad_args(format!("bad TTL ({error})")))?;
     let granted = context.client.lease_grant(ttl, 0).await;
-    let granted = granted.map_err(|error| Exit::failed(format!("failed to grant lease ({})", text_of(&error))))?;
+    let granted = granted
+        .map_err(|error| Exit::failed(format!("failed to grant lease ({})", text_of(&error))))?;
     context.out.show(&granted)
 }
 
 async fn revoke(context: &Context, words: &Positional) -> Result<(), Exit> {
-    let [id] = &words.words[..] else { return Err(Exit::bad_args("lease revoke command needs 1 argument")) };
+    let [id] = &words.words[..] else {
+        return Err(Exit::bad_args("lease revoke command needs 1 argument"));
+    };
     let id = lease_id(id)?;
     let revoked = context.client.lease_revoke(id).await;
-    let revoked = revoked.map_err(|error| Exit::failed(format!("failed to revoke lease ({})", text_of(&error))))?;
-    context.out.show(&Confirmation::new(format!("lease {id:016x} revoked"), revoked.header, &revoked))
+    let revoked = revoked
+        .map_err(|error| Exit::failed(format!("failed to revoke lease ({})", text_of(&error))))?;
+    context.out.show(&Confirmation::new(
+        format!("lease {id:016x} revoked"),
+        revoked.header,
+        &revoked,
+    ))
 }
 
 async fn time_to_live(context: &Context, flags: &TimeToLive) -> Result<(), Exit> {
     let [id] = &flags.words[..] else {
-        return Err(Exit::bad_args("lease timetolive command needs lease ID as argument"));
+        return Err(Exit::bad_args(
+            "lease timetolive command needs lease ID as argument",
+        ));
     };
-    let request = LeaseTimeToLiveRequest { id: lease_id(id)?, keys: flags.keys };
+    let request = LeaseTimeToLiveRequest {
+        id: lease_id(id)?,
+        keys: flags.keys,
+    };
     let response = context.client.lease_time_to_live(request).await?;
-    context.out.show(&Remaining { response: &response, with_keys: flags.keys })
+    context.out.show(&Remaining {
+        response: &response,
+        with_keys: flags.keys,
+    })
 }
 
 async fn keep_alive(context: &Context, flags: &KeepAlive) -> Result<(), Exit> {
     let [id] = &flags.words[..] else {
-        return Err(Exit::bad_args("lease keep-alive command needs lease ID as argument"));
+        return Err(Exit::bad_args(
+            "lease keep-alive command needs lease ID as argument",
+        ));
     };
     let id = lease_id(id)?;
     if flags.once {

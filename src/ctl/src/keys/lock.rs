@@ -1,6 +1,8 @@
-//! Commands `lock` and `elect`. Both write claims in etcd's key layout, so they also exclude clients of etcd's lock API.
+//! Commands `lock` and `elect`. Both write claims in etcd's key layout, so they also exclude
+//! clients of etcd's lock API.
 //!
-//! `namespace.rs` maps the name of a lock or an election to the prefix of its keys. For etcdctl, the name itself is the prefix.
+//! `namespace.rs` maps the name of a lock or an election to the prefix of its keys. For etcdctl,
+//! the name itself is the prefix.
 
 use std::io::{IsTerminal, stderr};
 use std::time::Duration;
@@ -30,7 +32,9 @@ const RELEASE_WAIT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn lock(context: &Context, flags: &Lock) -> Result<(), Exit> {
     let Some(name) = &flags.name else {
-        return Err(Exit::bad_args("lock takes a lock name argument and an optional command to execute"));
+        return Err(Exit::bad_args(
+            "lock takes a lock name argument and an optional command to execute",
+        ));
     };
     if flags.exec.is_empty() {
         explain_list(context, "locks", name);
@@ -39,14 +43,24 @@ pub(crate) async fn lock(context: &Context, flags: &Lock) -> Result<(), Exit> {
     let mut interrupts = Interrupts::watch()?;
     let (mut session, claim) = join(context, flags.ttl, "locks", &prefix, "").await?;
     let held = match flags.exec.split_first() {
-        None => hold(context, &claim, &mut session, &mut interrupts, "lock lost on init").await,
+        None => {
+            hold(
+                context,
+                &claim,
+                &mut session,
+                &mut interrupts,
+                "lock lost on init",
+            )
+            .await
+        }
         Some(command) => run(context, command, &claim, &mut session, &mut interrupts).await,
     };
     give_back(claim, session).await;
     held
 }
 
-/// Prints how to get a list, if the name is "list". Other commands have a subcommand of that name, so operators try it here too.
+/// Prints how to get a list, if the name is "list". Other commands have a subcommand of that name,
+/// so operators try it here too.
 fn explain_list(context: &Context, kind: &str, name: &str) {
     if context.namespace.is_some() && name == "list" {
         eprintln!("\"list\" is a name here. To list the {kind}: quorate list {kind}");
@@ -61,8 +75,8 @@ fn etcd_name(context: &Context, folder: &str, name: &str) -> Result<String, Exit
     }
 }
 
-/// Opens a session, and joins the queue for a lock or an election. In a namespace, this also writes the session's record, so that the REST API shows
-/// the holder.
+/// Opens a session, and joins the queue for a lock or an election. In a namespace, this also writes
+/// the session's record, so that the REST API shows the holder.
 async fn join(
     context: &Context,
     ttl_secs: i64,
@@ -73,19 +87,34 @@ async fn join(
     let session = Session::new(&context.client, ttl_secs).await?;
     if let Some(namespace) = &context.namespace {
         let client = context.turn.client.clone().unwrap_or_else(host_name);
-        match context.client.put(namespace.session_record(session.lease(), &client)).await {
+        match context
+            .client
+            .put(namespace.session_record(session.lease(), &client))
+            .await
+        {
             // A user without permission for the record can still hold the lock, without a name.
-            Ok(_) | Err(Error::Answer { code: Code::PermissionDenied, .. }) => {}
+            Ok(_)
+            | Err(Error::Answer {
+                code: Code::PermissionDenied,
+                ..
+            }) => {}
             Err(error) => return Err(error.into()),
         }
     }
     match session.claim(prefix.as_bytes(), value.to_owned()).await {
         Ok(claim) => Ok((session, claim)),
-        Err(error) => Err(refused(context, "readwrite", &format!("{folder}:admin"), prefix, error)),
+        Err(error) => Err(refused(
+            context,
+            "readwrite",
+            &format!("{folder}:admin"),
+            prefix,
+            error,
+        )),
     }
 }
 
-/// The exit after a refused request for the keys of a lock or an election. It names the missing permission, as the REST API does. etcdctl does not.
+/// The exit after a refused request for the keys of a lock or an election. It names the missing
+/// permission, as the REST API does. etcdctl does not.
 fn refused(context: &Context, right: &str, scope: &str, prefix: &str, error: Error) -> Exit {
     if context.namespace.is_none() || error.code() != Some(Code::PermissionDenied) {
         return error.into();
@@ -96,9 +125,13 @@ fn refused(context: &Context, right: &str, scope: &str, prefix: &str, error: Err
     ))
 }
 
-/// Waits until a claim is the first in the queue, and returns the revision of that read. After a signal, returns etcdctl's error.
+/// Waits until a claim is the first in the queue, and returns the revision of that read. After a
+/// signal, returns etcdctl's error.
 async fn wait(context: &Context, claim: &Claim, interrupts: &mut Interrupts) -> Result<i64, Exit> {
-    let longest = context.turn.wait.map_or(Duration::MAX, |wait| wait.max(ONE_LOOK));
+    let longest = context
+        .turn
+        .wait
+        .map_or(Duration::MAX, |wait| wait.max(ONE_LOOK));
     tokio::select! {
         header = claim.wait() => Ok(header?.revision),
         _ = interrupts.next() => Err(Exit::failed("context canceled")),
@@ -106,7 +139,8 @@ async fn wait(context: &Context, claim: &Claim, interrupts: &mut Interrupts) -> 
     }
 }
 
-/// Waits until the claim is the first in the queue, prints its key, and holds it until a signal comes.
+/// Waits until the claim is the first in the queue, prints its key, and holds it until a signal
+/// comes.
 async fn hold(
     context: &Context,
     claim: &Claim,
@@ -134,10 +168,11 @@ async fn hold(
     }
 }
 
-/// Waits until the claim is the first in the queue, and runs a command. Signals go to the command, and the lock is held until the command has ended.
+/// Waits until the claim is the first in the queue, and runs a command. Signals go to the command,
+/// and the lock is held until the command has ended.
 ///
-/// If the lock is lost, the command is stopped, before another client can get the lock. If an operator breaks the lock, the next client gets it at
-/// once.
+/// If the lock is lost, the command is stopped, before another client can get the lock. If an
+/// operator breaks the lock, the next client gets it at once.
 async fn run(
     context: &Context,
     (program, arguments): (&String, &[String]),
@@ -150,10 +185,20 @@ async fn run(
         error = session.lost() => return Err(lost(context, &error)),
     };
     // etcdctl does not set this variable.
-    let token = context.namespace.as_ref().map(|_| ("LOCK_TOKEN", claim.revision().to_string()));
+    let token = context
+        .namespace
+        .as_ref()
+        .map(|_| ("LOCK_TOKEN", claim.revision().to_string()));
     let mut command = Command::new(program);
-    command.args(arguments).env("ETCD_LOCK_KEY", String::from_utf8_lossy(claim.key()).as_ref());
-    let mut running = ChildProcess::start(command.env("ETCD_LOCK_REV", revision.to_string()).envs(token))?;
+    command.args(arguments).env(
+        "ETCD_LOCK_KEY",
+        String::from_utf8_lossy(claim.key()).as_ref(),
+    );
+    let mut running = ChildProcess::start(
+        command
+            .env("ETCD_LOCK_REV", revision.to_string())
+            .envs(token),
+    )?;
     let (error, free_in) = tokio::select! {
         ended = running.wait() => return ended,
         (error, expires) = session.runs_out() => (error, expires.saturating_duration_since(Instant::now())),
@@ -168,7 +213,9 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
         [name] => (name, None),
         [name, proposal] => (name, Some(proposal)),
         _ => {
-            return Err(Exit::bad_args("elect takes one election name argument and an optional proposal argument"));
+            return Err(Exit::bad_args(
+                "elect takes one election name argument and an optional proposal argument",
+            ));
         }
     };
     if proposal.is_none() && !flags.listen {
@@ -182,8 +229,11 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
             _ = interrupts.next() => Ok(()),
         };
     }
-    let Some(proposal) = proposal else { return Err(Exit::bad_args("no election proposal given but -l not set")) };
-    let (mut session, claim) = join(context, ELECTION_TTL_SECS, "elections", &prefix, proposal).await?;
+    let Some(proposal) = proposal else {
+        return Err(Exit::bad_args("no election proposal given but -l not set"));
+    };
+    let (mut session, claim) =
+        join(context, ELECTION_TTL_SECS, "elections", &prefix, proposal).await?;
     let led = hold(context, &claim, &mut session, &mut interrupts, "no leader").await;
     give_back(claim, session).await;
     led
@@ -204,7 +254,8 @@ async fn observe(context: &Context, prefix: &str) -> Result<(), Exit> {
         request.start_revision = revision + 1;
         let mut watcher = context.client.watch(request).await?;
         let own = shown.as_ref().map(|kv| kv.key.clone());
-        // If there is no leader, any new claim matters. Else only changes of the leader's own key matter.
+        // If there is no leader, any new claim matters. Else only changes of the leader's own key
+        // matter.
         loop {
             let changes = match watcher.next().await {
                 Ok(response) => response.events,
@@ -213,7 +264,8 @@ async fn observe(context: &Context, prefix: &str) -> Result<(), Exit> {
             };
             let matters = |event: &etcd_client::pb::Event| {
                 let key = event.kv.as_ref().map(|kv| &kv.key);
-                own.is_none() && event.r#type() == EventType::Put || own.is_some() && key == own.as_ref()
+                own.is_none() && event.r#type() == EventType::Put
+                    || own.is_some() && key == own.as_ref()
             };
             if changes.iter().any(matters) {
                 break;
@@ -232,24 +284,29 @@ async fn leader(context: &Context, prefix: &str) -> Result<(RangeResponse, i64),
         ..get_prefix(format!("{prefix}/"))
     };
     let response = context.client.range(oldest).await;
-    let response = response.map_err(|error| refused(context, "read", "elections:read", prefix, error))?;
+    let response =
+        response.map_err(|error| refused(context, "read", "elections:read", prefix, error))?;
     let revision = response.header.map_or(0, |header| header.revision);
     Ok((response, revision))
 }
 
-/// The exit after the loss of a lock or an election. Only etcdctl uses the exit code of all other failures.
+/// The exit after the loss of a lock or an election. Only etcdctl uses the exit code of all other
+/// failures.
 fn lost(context: &Context, error: &Error) -> Exit {
     match error {
         Error::LeaseExpired if context.namespace.is_none() => Exit::failed("session expired"),
-        Error::LeaseExpired => {
-            Exit::conflict("lost: no member has renewed the session in time, so another client can get it")
+        Error::LeaseExpired => Exit::conflict(
+            "lost: no member has renewed the session in time, so another client can get it",
+        ),
+        Error::ClaimLost if context.namespace.is_some() => {
+            Exit::conflict("lost: another client has ended the claim")
         }
-        Error::ClaimLost if context.namespace.is_some() => Exit::conflict("lost: another client has ended the claim"),
         error => Exit::from(error.clone()),
     }
 }
 
-/// Deletes the claim and ends the session. If that fails, the next client in the queue waits until the lease expires.
+/// Deletes the claim and ends the session. If that fails, the next client in the queue waits until
+/// the lease expires.
 async fn give_back(claim: Claim, session: Session) {
     let release = async {
         let _ = claim.leave().await;

@@ -1,4 +1,5 @@
-//! Command `make-mirror`: copies the keys with a prefix to another cluster, then copies each change.
+//! Command `make-mirror`: copies the keys with a prefix to another cluster, then copies each
+//! change.
 
 use std::time::Duration;
 
@@ -36,8 +37,17 @@ pub(crate) async fn run(context: &Context, flags: &MakeMirror) -> Result<(), Exi
             "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one.",
         ));
     }
-    let mut mirror = Mirror { source: &context.client, destination, flags, written: 0 };
-    let revision = if flags.rev > 0 { flags.rev - 1 } else { mirror.copy().await? };
+    let mut mirror = Mirror {
+        source: &context.client,
+        destination,
+        flags,
+        written: 0,
+    };
+    let revision = if flags.rev > 0 {
+        flags.rev - 1
+    } else {
+        mirror.copy().await?
+    };
     mirror.follow(revision).await
 }
 
@@ -47,11 +57,24 @@ impl Mirror<'_> {
         let (mut key, range_end) = prefix_range(self.flags.prefix.clone().into());
         let mut revision = 0;
         loop {
-            let request =
-                RangeRequest { key, range_end: range_end.clone(), limit: PAGE, revision, ..RangeRequest::default() };
+            let request = RangeRequest {
+                key,
+                range_end: range_end.clone(),
+                limit: PAGE,
+                revision,
+                ..RangeRequest::default()
+            };
             let page = self.source.range(request).await?;
-            revision = if revision == 0 { page.header.map_or(0, |header| header.revision) } else { revision };
-            let puts = page.kvs.iter().map(|kv| then_put(put(self.renamed(&kv.key), kv.value.clone()))).collect();
+            revision = if revision == 0 {
+                page.header.map_or(0, |header| header.revision)
+            } else {
+                revision
+            };
+            let puts = page
+                .kvs
+                .iter()
+                .map(|kv| then_put(put(self.renamed(&kv.key), kv.value.clone())))
+                .collect();
             self.write(puts).await?;
             match page.kvs.last() {
                 // The first key after the last one.
@@ -61,11 +84,17 @@ impl Mirror<'_> {
         }
     }
 
-    /// Copies all changes after a revision. The changes of one revision stay in one transaction, if it can hold them.
+    /// Copies all changes after a revision. The changes of one revision stay in one transaction, if
+    /// it can hold them.
     async fn follow(&mut self, revision: i64) -> Result<(), Exit> {
         let (key, range_end) = prefix_range(self.flags.prefix.clone().into());
         let start_revision = revision + 1;
-        let request = etcd_client::pb::WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
+        let request = etcd_client::pb::WatchCreateRequest {
+            key,
+            range_end,
+            start_revision,
+            ..Default::default()
+        };
         let mut watcher = self.source.watch(request).await?;
         let mut ticks = interval(REPORT);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -79,11 +108,19 @@ impl Mirror<'_> {
                     continue;
                 }
             };
-            for group in response?.events.chunk_by(|one, next| revision_of(one) == revision_of(next)) {
+            for group in response?
+                .events
+                .chunk_by(|one, next| revision_of(one) == revision_of(next))
+            {
                 let change = |event: &Event| {
                     let kv = event.kv.as_ref()?;
-                    let (key, is_put) = (self.renamed(&kv.key), event.r#type() == EventType::Put);
-                    Some(if is_put { then_put(put(key, kv.value.clone())) } else { then_delete(delete(key)) })
+                    let key = self.renamed(&kv.key);
+                    let is_put = event.r#type() == EventType::Put;
+                    Some(if is_put {
+                        then_put(put(key, kv.value.clone()))
+                    } else {
+                        then_delete(delete(key))
+                    })
                 };
                 let changes = group.iter().filter_map(change).collect();
                 self.write(changes).await?;
@@ -104,7 +141,9 @@ impl Mirror<'_> {
         if !self.flags.no_dest_prefix && self.flags.dest_prefix.is_empty() {
             return key.clone();
         }
-        let rest = key.strip_prefix(self.flags.prefix.as_bytes()).unwrap_or(key);
+        let rest = key
+            .strip_prefix(self.flags.prefix.as_bytes())
+            .unwrap_or(key);
         [self.flags.dest_prefix.as_bytes(), rest].concat().into()
     }
 }

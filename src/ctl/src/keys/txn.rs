@@ -1,4 +1,5 @@
-//! Command `txn`: reads three lists from stdin, each up to a blank line: comparisons, requests for success, and requests for failure.
+//! Command `txn`: reads three lists from stdin, each up to a blank line: comparisons, requests for
+//! success, and requests for failure.
 
 use std::io::BufRead;
 
@@ -29,14 +30,25 @@ pub(crate) async fn txn(context: &Context, flags: &Txn) -> Result<(), Exit> {
     if !flags.words.is_empty() {
         return Err(Exit::bad_args("txn command does not accept argument"));
     }
-    let prompt = |text: &str| if flags.interactive { write(text.as_bytes()) } else { Ok(()) };
+    let prompt = |text: &str| {
+        if flags.interactive {
+            write(text.as_bytes())
+        } else {
+            Ok(())
+        }
+    };
     prompt("compares:\n")?;
     let compares = lines(compare)?;
     prompt("success requests (get, put, del):\n")?;
     let success = lines(op)?;
     prompt("failure requests (get, put, del):\n")?;
     let failure = lines(op)?;
-    context.out.show_message(&context.client.txn(request::txn(compares, success, failure)).await?)
+    context.out.show_message(
+        &context
+            .client
+            .txn(request::txn(compares, success, failure))
+            .await?,
+    )
 }
 
 fn lines<T>(parse: impl Fn(&str) -> Result<T, Exit>) -> Result<Vec<T>, Exit> {
@@ -56,11 +68,17 @@ fn lines<T>(parse: impl Fn(&str) -> Result<T, Exit>) -> Result<Vec<T>, Exit> {
 }
 
 fn op(line: &str) -> Result<RequestOp, Exit> {
-    let words = split(line).ok_or_else(|| Exit::invalid_input(format!("invalid txn request: {line}")))?;
+    let words =
+        split(line).ok_or_else(|| Exit::invalid_input(format!("invalid txn request: {line}")))?;
     if words.len() < 2 {
-        return Err(Exit::invalid_input(format!("invalid txn compare request: {line}")));
+        return Err(Exit::invalid_input(format!(
+            "invalid txn compare request: {line}"
+        )));
     }
-    let op = parsed(&Op::augment_subcommands(clap::Command::new("txn").no_binary_name(true)), words);
+    let op = parsed(
+        &Op::augment_subcommands(clap::Command::new("txn").no_binary_name(true)),
+        words,
+    );
     match op
         .and_then(|op| Op::from_arg_matches(&op))
         .map_err(|_| Exit::invalid_input(format!("invalid txn request: {line}")))?
@@ -73,9 +91,12 @@ fn op(line: &str) -> Result<RequestOp, Exit> {
 
 /// Parses a comparison of the form `TARGET("KEY") OPERATOR "VALUE"`.
 pub(crate) fn compare(line: &str) -> Result<Compare, Exit> {
-    let (target, tail) =
-        line.split_once('(').ok_or_else(|| Exit::invalid_input(format!("malformed comparison: {line}")))?;
-    let (mut key, mut operator, mut value) = (String::new(), "", String::new());
+    let (target, tail) = line
+        .split_once('(')
+        .ok_or_else(|| Exit::invalid_input(format!("malformed comparison: {line}")))?;
+    let mut key = String::new();
+    let mut operator = "";
+    let mut value = String::new();
     let mut parse = || {
         let rest;
         (key, rest) = unquote(tail)?;
@@ -87,20 +108,31 @@ pub(crate) fn compare(line: &str) -> Result<Compare, Exit> {
     };
     if parse().is_none() {
         // The valid parts before the defect.
-        let (key, value) = (quoted(key.as_bytes()), quoted(value.as_bytes()));
+        let key = quoted(key.as_bytes());
+        let value = quoted(value.as_bytes());
         let got = format!("malformed comparison: {line}; got {target}({key}) {operator} {value}");
         return Err(Exit::invalid_input(got));
     }
-    let number =
-        |base| signed(&value, base).map_err(|_| Exit::invalid_input(format!("invalid txn compare request: {line}")));
+    let number = |base| {
+        signed(&value, base)
+            .map_err(|_| Exit::invalid_input(format!("invalid txn compare request: {line}")))
+    };
     let (target, operand) = match target {
         "ver" | "version" => (CompareTarget::Version, TargetUnion::Version(number(10)?)),
-        "c" | "create" => (CompareTarget::Create, TargetUnion::CreateRevision(number(10)?)),
+        "c" | "create" => (
+            CompareTarget::Create,
+            TargetUnion::CreateRevision(number(10)?),
+        ),
         "m" | "mod" => (CompareTarget::Mod, TargetUnion::ModRevision(number(10)?)),
-        "val" | "value" => (CompareTarget::Value, TargetUnion::Value(Bytes::from(value.clone()))),
+        "val" | "value" => (
+            CompareTarget::Value,
+            TargetUnion::Value(Bytes::from(value.clone())),
+        ),
         "lease" => (CompareTarget::Lease, TargetUnion::Lease(number(16)?)),
         unknown => {
-            return Err(Exit::invalid_input(format!("malformed comparison: {line} (unknown target {unknown})")));
+            return Err(Exit::invalid_input(format!(
+                "malformed comparison: {line} (unknown target {unknown})"
+            )));
         }
     };
     let result = match operator {
@@ -108,7 +140,11 @@ pub(crate) fn compare(line: &str) -> Result<Compare, Exit> {
         "!=" => CompareResult::NotEqual,
         ">" => CompareResult::Greater,
         "<" => CompareResult::Less,
-        _ => return Err(Exit::invalid_input(format!("malformed comparison: {line} (unknown operator {operator})"))),
+        _ => {
+            return Err(Exit::invalid_input(format!(
+                "malformed comparison: {line} (unknown operator {operator})"
+            )));
+        }
     };
     Ok(Compare {
         result: result.into(),

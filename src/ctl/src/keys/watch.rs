@@ -26,7 +26,10 @@ pub(crate) async fn watch(context: &Context, flags: &Watch) -> Result<(), Exit> 
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let range = match (variable(KEY), variable(RANGE_END)) {
         (None, Some(end)) => {
-            return Err(Exit::bad_args(format!("{KEY} is empty but got {RANGE_END}={}", quoted(end.as_bytes()))));
+            return Err(Exit::bad_args(format!(
+                "{KEY} is empty but got {RANGE_END}={}",
+                quoted(end.as_bytes())
+            )));
         }
         (key, end) => key.into_iter().chain(end).collect::<Vec<_>>(),
     };
@@ -34,10 +37,19 @@ pub(crate) async fn watch(context: &Context, flags: &Watch) -> Result<(), Exit> 
         return interactive(context, &range).await;
     }
     if std::env::args().next_back().as_deref() == Some("--") {
-        return Err(Exit::bad_args("bad number of arguments (found separator --, but no commands)"));
+        return Err(Exit::bad_args(
+            "bad number of arguments (found separator --, but no commands)",
+        ));
     }
     let request = request(flags, &range)?;
-    let error = follow(&context.client, context.out, &flags.exec, request, &Notify::new()).await?;
+    let error = follow(
+        &context.client,
+        context.out,
+        &flags.exec,
+        request,
+        &Notify::new(),
+    )
+    .await?;
     eprintln!("watch was canceled ({})", text_of(&error));
     Err(Exit::interrupted("watch is canceled by the server"))
 }
@@ -45,11 +57,21 @@ pub(crate) async fn watch(context: &Context, flags: &Watch) -> Result<(), Exit> 
 /// Makes the request from the flags and the environment.
 fn request(flags: &Watch, environment: &[String]) -> Result<WatchCreateRequest, Exit> {
     if !environment.is_empty() && !flags.words.is_empty() {
-        return Err(Exit::bad_args("bad number of arguments (found conflicting environment key)"));
+        return Err(Exit::bad_args(
+            "bad number of arguments (found conflicting environment key)",
+        ));
     }
-    let words = if environment.is_empty() { &flags.words[..] } else { environment };
+    let words = if environment.is_empty() {
+        &flags.words[..]
+    } else {
+        environment
+    };
     let (key, range_end) = match words {
-        [_, _] if flags.prefix => return Err(Exit::bad_args("`range_end` and `--prefix` are mutually exclusive")),
+        [_, _] if flags.prefix => {
+            return Err(Exit::bad_args(
+                "`range_end` and `--prefix` are mutually exclusive",
+            ));
+        }
         [key] | [key, _] => bounds(key, words.get(1), flags.prefix, false),
         _ => return Err(Exit::bad_args("bad number of arguments")),
     };
@@ -79,12 +101,17 @@ async fn interactive(context: &Context, environment: &[String]) -> Result<(), Ex
                 let flags = match flags.and_then(|flags| Watch::from_arg_matches(&flags)) {
                     Ok(flags) => flags,
                     Err(error) => {
-                        eprintln!("Invalid command {line} ({})", error.to_string().lines().next().unwrap_or_default());
+                        eprintln!(
+                            "Invalid command {line} ({})",
+                            error.to_string().lines().next().unwrap_or_default()
+                        );
                         continue;
                     }
                 };
                 let request = request(&flags, environment)?;
-                let (client, out, progress) = (context.client.clone(), context.out, Arc::clone(&progress));
+                let client = context.client.clone();
+                let out = context.out;
+                let progress = Arc::clone(&progress);
                 tokio::spawn(async move {
                     if let Ok(error) = follow(&client, out, &flags.exec, request, &progress).await {
                         eprintln!("watch was canceled ({})", text_of(&error));
@@ -97,7 +124,8 @@ async fn interactive(context: &Context, environment: &[String]) -> Result<(), Ex
     Err(Exit::invalid_input("Error reading watch request line: EOF"))
 }
 
-/// Prints events, and runs the command `exec` for each, until the server ends the watch. Returns the server's reason.
+/// Prints events, and runs the command `exec` for each, until the server ends the watch. Returns
+/// the server's reason.
 async fn follow(
     client: &Client,
     out: Printer,
@@ -131,13 +159,18 @@ async fn handle(out: Printer, exec: &[String], response: &WatchResponse) -> Resu
         write(format!("progress notify: {revision}\n").as_bytes())?;
     }
     out.show(&Watched(response))?;
-    let Some((program, arguments)) = exec.split_first() else { return Ok(()) };
+    let Some((program, arguments)) = exec.split_first() else {
+        return Ok(());
+    };
     for event in &response.events {
         let kv = event.kv.clone().unwrap_or_default();
         let status = Command::new(program)
             .args(arguments)
             .env("ETCD_WATCH_REVISION", revision.to_string())
-            .env("ETCD_WATCH_EVENT_TYPE", quoted(event.r#type().as_str_name().as_bytes()))
+            .env(
+                "ETCD_WATCH_EVENT_TYPE",
+                quoted(event.r#type().as_str_name().as_bytes()),
+            )
             .env("ETCD_WATCH_KEY", quoted(&kv.key))
             .env("ETCD_WATCH_VALUE", quoted(&kv.value))
             .status()

@@ -1,4 +1,5 @@
-//! Command `config set`: edits the draft, and keeps the types of its values. Also the output of changes.
+//! Command `config set`: edits the draft, and keeps the types of its values. Also the output of
+//! changes.
 
 use etcd_client::http::Method;
 use serde_json::{Map, Value, json};
@@ -8,9 +9,27 @@ use crate::exit::Exit;
 use crate::recipes::rest::{Document, call, plain};
 
 /// Edits the draft. `is_text`: all values in `words` are strings.
-pub(crate) async fn edit(context: &Context, set: &str, words: &[String], is_text: bool) -> Result<(), Exit> {
-    let draft = call(context, Method::GET, &format!("configs/{set}/draft?view=full"), None).await?;
-    let live = match call(context, Method::GET, &format!("configs/{set}?view=full"), None).await {
+pub(crate) async fn edit(
+    context: &Context,
+    set: &str,
+    words: &[String],
+    is_text: bool,
+) -> Result<(), Exit> {
+    let draft = call(
+        context,
+        Method::GET,
+        &format!("configs/{set}/draft?view=full"),
+        None,
+    )
+    .await?;
+    let live = match call(
+        context,
+        Method::GET,
+        &format!("configs/{set}?view=full"),
+        None,
+    )
+    .await
+    {
         Err(exit) if exit.is_absent() => Value::Null,
         live => live?,
     };
@@ -20,30 +39,51 @@ pub(crate) async fn edit(context: &Context, set: &str, words: &[String], is_text
         read.map_err(|error| Exit::invalid_input(format!("stdin has no JSON object: {error}")))?
     } else {
         let edit = |word: &String| {
-            let edit = word.split_once('=').ok_or_else(|| Exit::bad_args(format!("{word:?} is not KEY=VALUE")))?;
-            let value = if is_text { edit.1.into() } else { value_of(edit.1, present(edit.0)) };
+            let edit = word
+                .split_once('=')
+                .ok_or_else(|| Exit::bad_args(format!("{word:?} is not KEY=VALUE")))?;
+            let value = if is_text {
+                edit.1.into()
+            } else {
+                value_of(edit.1, present(edit.0))
+            };
             Ok((edit.0.to_owned(), value))
         };
         words.iter().map(edit).collect::<Result<_, Exit>>()?
     };
-    let changes: Vec<Value> = edits.iter().map(|(key, value)| change(key, present(key), value)).collect();
-    let mut json = call(context, Method::PATCH, &format!("configs/{set}/draft"), Some(&edits.into())).await?;
+    let changes: Vec<Value> = edits
+        .iter()
+        .map(|(key, value)| change(key, present(key), value))
+        .collect();
+    let mut json = call(
+        context,
+        Method::PATCH,
+        &format!("configs/{set}/draft"),
+        Some(&edits.into()),
+    )
+    .await?;
     json["changes"] = changes.into();
     let lines = |edited: &Value| {
-        let [created, replaced, deleted] = ["created", "replaced", "deleted"].map(|count| &edited[count]);
-        format!("{}{created} created, {replaced} replaced, {deleted} deleted\n", self::changes(edited))
+        let [created, replaced, deleted] =
+            ["created", "replaced", "deleted"].map(|count| &edited[count]);
+        format!(
+            "{}{created} created, {replaced} replaced, {deleted} deleted\n",
+            self::changes(edited)
+        )
     };
     context.out.show(&Document { json, lines })
 }
 
-/// Converts the text of an edit to the new value of an item: JSON, or else text. A string stays a string, and a number that JSON would change
-/// becomes one, unless the item is a number.
+/// Converts the text of an edit to the new value of an item: JSON, or else text. A string stays a
+/// string, and a number that JSON would change becomes one, unless the item is a number.
 pub(crate) fn value_of(text: &str, item: Option<&Value>) -> Value {
     let json = serde_json::from_str(text).unwrap_or_else(|_| text.into());
     let stays_text = match &json {
         Value::Null | Value::String(_) => false,
         _ if item.is_some_and(is_text) => true,
-        Value::Number(number) => number.to_string() != text && !item.is_some_and(|item| item["value"].is_number()),
+        Value::Number(number) => {
+            number.to_string() != text && !item.is_some_and(|item| item["value"].is_number())
+        }
         Value::Bool(_) | Value::Array(_) | Value::Object(_) => false,
     };
     if stays_text { text.into() } else { json }
@@ -51,7 +91,11 @@ pub(crate) fn value_of(text: &str, item: Option<&Value>) -> Value {
 
 /// Whether the value of an item is a string. The type of a secret is known by its media type.
 fn is_text(item: &Value) -> bool {
-    let is_json = || item["content_type"].as_str().is_some_and(|media_type| media_type.contains("json"));
+    let is_json = || {
+        item["content_type"]
+            .as_str()
+            .is_some_and(|media_type| media_type.contains("json"))
+    };
     item["value"].is_string() || item["secret"] == true && !is_json()
 }
 
@@ -63,15 +107,23 @@ fn change(key: &str, item: Option<&Value>, value: &Value) -> Value {
     }
     if !value.is_null() {
         let is_secret = item.is_some_and(|item| item["secret"] == true);
-        change["value"] = if is_secret { Value::Null } else { value.clone() };
+        change["value"] = if is_secret {
+            Value::Null
+        } else {
+            value.clone()
+        };
     }
     change
 }
 
-/// Formats the changes, one per line: the item, its old value and its new one, both as JSON, and the types if they differ.
+/// Formats the changes, one per line: the item, its old value and its new one, both as JSON, and
+/// the types if they differ.
 pub(crate) fn changes(document: &Value) -> String {
     let line = |change: &Value| {
-        let key = plain(&change["path"]).replacen('/', "", 1).replace("~1", "/").replace("~0", "~");
+        let key = plain(&change["path"])
+            .replacen('/', "", 1)
+            .replace("~1", "/")
+            .replace("~0", "~");
         let [old, new] = ["old", "value"].map(|side| change.get(side));
         let types = match (old.and_then(type_of), new.and_then(type_of)) {
             (Some(old), Some(new)) if old != new => format!(" ({old} becomes {new})"),
@@ -79,7 +131,12 @@ pub(crate) fn changes(document: &Value) -> String {
         };
         format!("{key}: {} -> {}{types}\n", shown(old), shown(new))
     };
-    document["changes"].as_array().into_iter().flatten().map(line).collect()
+    document["changes"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(line)
+        .collect()
 }
 
 fn shown(value: Option<&Value>) -> String {

@@ -26,7 +26,8 @@ use crate::interrupts::Interrupts;
 use crate::recipes::configuration::items;
 use crate::recipes::rest::{Document, request};
 
-/// Maximum size of the part of a command's standard error that its report contains. A report has at most 1000 characters.
+/// Maximum size of the part of a command's standard error that its report contains. A report has at
+/// most 1000 characters.
 const TAIL_BYTES_MAX: usize = 800;
 
 /// Maximum number of lines in that part.
@@ -44,7 +45,10 @@ pub(crate) async fn run(context: &Context, flags: &Follow) -> Result<(), Exit> {
     let config = &context.config;
     let options = Options {
         endpoints: config.endpoints.clone(),
-        namespace: context.namespace.as_ref().map(|namespace| namespace.name().to_owned()),
+        namespace: context
+            .namespace
+            .as_ref()
+            .map(|namespace| namespace.name().to_owned()),
         token: config.token.clone(),
         user: config.user.clone(),
         tls: config.tls.clone(),
@@ -53,11 +57,20 @@ pub(crate) async fn run(context: &Context, flags: &Follow) -> Result<(), Exit> {
         ..default
     };
     // A rollout of the first release selects clients by these.
-    let labels: Vec<_> = options.labels.iter().map(|(name, value)| format!("{name}:{value}")).collect();
-    let client = format!("&client={}&client_labels={}", escaped(&options.name), escaped(&labels.join(",")));
+    let labels: Vec<_> = options
+        .labels
+        .iter()
+        .map(|(name, value)| format!("{name}:{value}"))
+        .collect();
+    let client = format!(
+        "&client={}&client_labels={}",
+        escaped(&options.name),
+        escaped(&labels.join(","))
+    );
     wait_for_release(context, &flags.set, &client).await?;
     let command = flags.exec.clone();
-    let apply = move |values: &Value| block_in_place(|| Handle::current().block_on(give(values, &command)));
+    let apply =
+        move |values: &Value| block_in_place(|| Handle::current().block_on(give(values, &command)));
     // The client logs what it cannot report to the caller, such as a missing permission.
     let warnings = tracing_subscriber::fmt()
         .with_max_level(LevelFilter::WARN)
@@ -84,7 +97,12 @@ pub(crate) async fn run(context: &Context, flags: &Follow) -> Result<(), Exit> {
 async fn wait_for_release(context: &Context, set: &str, client: &str) -> Result<(), Exit> {
     let mut wait = "0s";
     loop {
-        let next = request(context, Method::GET, &format!("configs/{set}?view=values&wait={wait}{client}"), "")?;
+        let next = request(
+            context,
+            Method::GET,
+            &format!("configs/{set}?view=values&wait={wait}{client}"),
+            "",
+        )?;
         match context.client.rest_wait(next).await {
             Err(Error::Problem(problem)) if problem.code() == "config-not-found" => {
                 eprintln!("waiting for the first release of {set}");
@@ -99,23 +117,37 @@ async fn wait_for_release(context: &Context, set: &str, client: &str) -> Result<
 async fn print_each(context: &Context, set: &str) -> Result<(), Exit> {
     let mut known = None;
     loop {
-        let mut next = request(context, Method::GET, &format!("configs/{set}?view=values&wait=10m"), "")?;
+        let mut next = request(
+            context,
+            Method::GET,
+            &format!("configs/{set}?view=values&wait=10m"),
+            "",
+        )?;
         if let Some(tag) = known.clone() {
             next.headers_mut().insert(IF_NONE_MATCH, tag);
         }
         let answer = context.client.rest_wait(next).await?;
         if answer.status() != StatusCode::NOT_MODIFIED {
             known = answer.headers().get(ETAG).cloned();
-            context.out.show(&Document { json: answer.into_body(), lines: items })?;
+            context.out.show(&Document {
+                json: answer.into_body(),
+                lines: items,
+            })?;
         }
     }
 }
 
-/// Runs a command with the values on its standard input. The error contains the last lines of its standard error.
+/// Runs a command with the values on its standard input. The error contains the last lines of its
+/// standard error.
 pub(crate) async fn give(values: &Value, command: &[String]) -> Result<(), BoxError> {
     let failed = |error| format!("{}: {error}", command[0]);
     let mut next = Command::new(&command[0]);
-    let mut child = next.args(&command[1..]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(failed)?;
+    let mut child = next
+        .args(&command[1..])
+        .stdin(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .map_err(failed)?;
     let (kept, mut tail) = watch::channel(Vec::new());
     if let Some(mut errors) = child.stderr.take() {
         // Continues after the end of the command, because its background processes may still write.
@@ -140,7 +172,10 @@ pub(crate) async fn give(values: &Value, command: &[String]) -> Result<(), BoxEr
     }
     let _ = timeout(TAIL_WAIT, async { while tail.changed().await.is_ok() {} }).await;
     let tail = String::from_utf8_lossy(&tail.borrow()).into_owned();
-    let lines: Vec<_> = tail.lines().filter(|line| !line.trim().is_empty()).collect();
+    let lines: Vec<_> = tail
+        .lines()
+        .filter(|line| !line.trim().is_empty())
+        .collect();
     let last = lines[lines.len().saturating_sub(TAIL_LINES_MAX)..].join("; ");
     let separator = if last.is_empty() { "" } else { ": " };
     Err(format!("{}: {status}{separator}{last}", command[0]).into())

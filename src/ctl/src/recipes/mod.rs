@@ -1,4 +1,5 @@
-//! Commands that use the REST API: lists, locks of other clients, configurations, queues, schedules and sessions. etcdctl does not have them.
+//! Commands that use the REST API: lists, locks of other clients, configurations, queues, schedules
+//! and sessions. etcdctl does not have them.
 
 pub(crate) mod configuration;
 pub(crate) mod draft;

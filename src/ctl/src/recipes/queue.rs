@@ -1,4 +1,5 @@
-//! Command `queue`: sends messages, and takes them on loan. While a command handles a message, this program renews the loan.
+//! Command `queue`: sends messages, and takes them on loan. While a command handles a message, this
+//! program renews the loan.
 
 use std::io::Read;
 use std::process::Stdio;
@@ -26,18 +27,42 @@ pub(crate) async fn run(context: &Context, task: &Queue) -> Result<(), Exit> {
     match task {
         Queue::List => {
             let json = list(context, "queues").await?;
-            context.out.show(&Document { json, lines: queues })
+            context.out.show(&Document {
+                json,
+                lines: queues,
+            })
         }
-        Queue::Send { queue, message, delay } => {
-            let delay = delay.as_ref().map(|delay| format!("?delay={delay}")).unwrap_or_default();
+        Queue::Send {
+            queue,
+            message,
+            delay,
+        } => {
+            let delay = delay
+                .as_ref()
+                .map(|delay| format!("?delay={delay}"))
+                .unwrap_or_default();
             let path = format!("queues/{}/messages{delay}", escaped(queue));
-            let sent =
-                context.client.rest(request(context, Method::POST, &path, content(message.as_deref())?)?).await?;
-            context.out.show(&Document { json: sent.into_body(), lines: |sent| plain(&sent["message"]) + "\n" })
+            let sent = context
+                .client
+                .rest(request(
+                    context,
+                    Method::POST,
+                    &path,
+                    content(message.as_deref())?,
+                )?)
+                .await?;
+            context.out.show(&Document {
+                json: sent.into_body(),
+                lines: |sent| plain(&sent["message"]) + "\n",
+            })
         }
         Queue::Take(take) => self::take(context, take).await,
         Queue::Done { queue, claim } => done(context, queue, claim).await,
-        Queue::Nack { queue, claim, delay } => nack(context, queue, claim, delay.as_deref()).await,
+        Queue::Nack {
+            queue,
+            claim,
+            delay,
+        } => nack(context, queue, claim, delay.as_deref()).await,
     }
 }
 
@@ -47,19 +72,30 @@ fn content(word: Option<&str>) -> Result<Vec<u8>, Exit> {
         return Ok(word.into());
     }
     let mut message = Vec::new();
-    std::io::stdin().lock().read_to_end(&mut message).map_err(|error| Exit::io(&error))?;
+    std::io::stdin()
+        .lock()
+        .read_to_end(&mut message)
+        .map_err(|error| Exit::io(&error))?;
     Ok(message)
 }
 
 async fn take(context: &Context, flags: &Take) -> Result<(), Exit> {
     let path = format!("queues/{}/claims", escaped(&flags.queue));
     let body = json!({ "ttl": flags.ttl, "wait": flags.wait }).to_string();
-    let loan = context.client.rest_wait(request(context, Method::POST, &path, body)?).await?.into_body();
+    let loan = context
+        .client
+        .rest_wait(request(context, Method::POST, &path, body)?)
+        .await?
+        .into_body();
     if loan["claim"].is_null() {
-        return Err(Exit::too_late(format!("{} has no message that can be taken", flags.queue)));
+        return Err(Exit::too_late(format!(
+            "{} has no message that can be taken",
+            flags.queue
+        )));
     }
     let Some((program, arguments)) = flags.exec.split_first() else {
-        let lines = |loan: &Value| format!("{}\n{}\n", plain(&loan["claim"]), plain(&loan["value"]));
+        let lines =
+            |loan: &Value| format!("{}\n{}\n", plain(&loan["claim"]), plain(&loan["value"]));
         return context.out.show(&Document { json: loan, lines });
     };
     let claim = plain(&loan["claim"]);
@@ -95,7 +131,11 @@ fn start(program: &str, arguments: &[String], loan: &Value) -> Result<ChildProce
 /// Writes the message to the standard input of a command, and waits until the command ends.
 async fn work(running: &mut ChildProcess, loan: &Value) -> Result<(), Exit> {
     let text = loan["value"].as_str().unwrap_or_default();
-    let message = if loan["encoding"] == "base64" { STANDARD.decode(text).unwrap_or_default() } else { text.into() };
+    let message = if loan["encoding"] == "base64" {
+        STANDARD.decode(text).unwrap_or_default()
+    } else {
+        text.into()
+    };
     let mut input = running.child.stdin.take().expect("it is piped");
     let written = async move {
         // A command may end without reading its message.
@@ -104,7 +144,8 @@ async fn work(running: &mut ChildProcess, loan: &Value) -> Result<(), Exit> {
     tokio::join!(written, running.wait()).1
 }
 
-/// Renews the loan until it is lost, and returns the reason. A failed keepalive is repeated, because another member may soon be the leader.
+/// Renews the loan until it is lost, and returns the reason. A failed keepalive is repeated,
+/// because another member may soon be the leader.
 async fn keep(context: &Context, loan: &Value) -> Exit {
     let path = format!("sessions/{}/keepalive", plain(&loan["session"]));
     let deadline = seconds(&loan["client_deadline"]);
@@ -118,17 +159,30 @@ async fn keep(context: &Context, loan: &Value) -> Exit {
             }
             Ok(Err(lost)) if lost.is_absent() => return lost,
             Ok(Err(_)) => sleep(RETRY_PAUSE).await,
-            Err(_elapsed) => return Exit::failed("no member answers: the message can be taken again"),
+            Err(_elapsed) => {
+                return Exit::failed("no member answers: the message can be taken again");
+            }
         }
     }
 }
 
 async fn done(context: &Context, queue: &str, claim: &str) -> Result<(), Exit> {
-    call(context, Method::DELETE, &format!("queues/{}/claims/{}", escaped(queue), escaped(claim)), None).await?;
+    call(
+        context,
+        Method::DELETE,
+        &format!("queues/{}/claims/{}", escaped(queue), escaped(claim)),
+        None,
+    )
+    .await?;
     Ok(())
 }
 
-async fn nack(context: &Context, queue: &str, claim: &str, delay: Option<&str>) -> Result<(), Exit> {
+async fn nack(
+    context: &Context,
+    queue: &str,
+    claim: &str,
+    delay: Option<&str>,
+) -> Result<(), Exit> {
     let path = format!("queues/{}/claims/{}/nack", escaped(queue), escaped(claim));
     let body = delay.map_or_else(|| json!({}), |delay| json!({ "delay": delay }));
     call(context, Method::POST, &path, Some(&body)).await?;
@@ -138,8 +192,12 @@ async fn nack(context: &Context, queue: &str, claim: &str, delay: Option<&str>) 
 /// Formats queues, one per line: the name and the numbers of messages.
 fn queues(list: &Value) -> String {
     let line = |queue: &Value| {
-        let [messages, on_loan, delayed] = ["messages", "on_loan", "delayed"].map(|count| &queue[count]);
-        format!("{}, {messages} messages, {on_loan} on loan, {delayed} delayed\n", plain(&queue["name"]))
+        let [messages, on_loan, delayed] =
+            ["messages", "on_loan", "delayed"].map(|count| &queue[count]);
+        format!(
+            "{}, {messages} messages, {on_loan} on loan, {delayed} delayed\n",
+            plain(&queue["name"])
+        )
     };
     list.as_array().into_iter().flatten().map(line).collect()
 }

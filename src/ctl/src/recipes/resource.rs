@@ -10,26 +10,45 @@ use crate::exit::Exit;
 use crate::recipes::rest::{self, Document, call, plain, request, summary};
 
 pub(crate) async fn list(context: &Context, kinds: &[String]) -> Result<(), Exit> {
-    let query = if kinds.is_empty() { String::new() } else { format!("?kind={}", escaped(&kinds.join(","))) };
+    let query = if kinds.is_empty() {
+        String::new()
+    } else {
+        format!("?kind={}", escaped(&kinds.join(",")))
+    };
     let json = rest::list(context, &format!("resources{query}")).await?;
     context.out.show(&Document { json, lines })
 }
 
 /// Breaks the claim that holds a lock, and prints its holder.
-pub(crate) async fn unlock(context: &Context, name: &str, reason: Option<&str>) -> Result<(), Exit> {
+pub(crate) async fn unlock(
+    context: &Context,
+    name: &str,
+    reason: Option<&str>,
+) -> Result<(), Exit> {
     let lock = format!("locks/{}", escaped(name));
     let holder = call(context, Method::GET, &lock, None).await?["holder"].take();
     if holder.is_null() {
         return Err(Exit::absent(format!("the lock {name:?} is free")));
     }
-    let reason = reason.map(|reason| format!("&reason={}", escaped(reason))).unwrap_or_default();
-    let claim = format!("{lock}/claims/{}?force=true{reason}", escaped(&plain(&holder["session"])));
+    let reason = reason
+        .map(|reason| format!("&reason={}", escaped(reason)))
+        .unwrap_or_default();
+    let claim = format!(
+        "{lock}/claims/{}?force=true{reason}",
+        escaped(&plain(&holder["session"]))
+    );
     let mut request = request(context, Method::DELETE, &claim, "")?;
     // Otherwise this could break a later claim of the same session.
     let token = HeaderValue::try_from(format!("\"{}\"", holder["token"]));
-    request.headers_mut().insert(IF_MATCH, token.map_err(|error| Exit::failed(error.to_string()))?);
+    request.headers_mut().insert(
+        IF_MATCH,
+        token.map_err(|error| Exit::failed(error.to_string()))?,
+    );
     context.client.rest(request).await?;
-    context.out.show(&Document { json: holder, lines: |holder| format!("the holder was: {}\n", summary(holder)) })
+    context.out.show(&Document {
+        json: holder,
+        lines: |holder| format!("the holder was: {}\n", summary(holder)),
+    })
 }
 
 /// Formats resources, one per line: the kind, the name, and the state.
@@ -37,7 +56,17 @@ pub(crate) fn lines(resources: &Value) -> String {
     let line = |resource: &Value| {
         let state = summary(&resource["state"]);
         let parts = [plain(&resource["kind"]), plain(&resource["name"]), state];
-        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(", ") + "\n"
+        parts
+            .into_iter()
+            .filter(|part| !part.is_empty())
+            .collect::<Vec<_>>()
+            .join(", ")
+            + "\n"
     };
-    resources.as_array().into_iter().flatten().map(line).collect()
+    resources
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(line)
+        .collect()
 }

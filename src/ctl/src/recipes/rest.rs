@@ -29,11 +29,22 @@ impl Show for Document {
     fn fields(&self) -> Option<String> {
         let item = |item: &Value| match item {
             Value::Object(fields) => {
-                fields.iter().map(|(name, value)| format!("{name:?} : {value}\n")).collect::<String>() + "\n"
+                fields
+                    .iter()
+                    .map(|(name, value)| format!("{name:?} : {value}\n"))
+                    .collect::<String>()
+                    + "\n"
             }
             value => format!("{value}\n"),
         };
-        Some(self.json.as_array().map_or(from_ref(&self.json), Vec::as_slice).iter().map(item).collect())
+        Some(
+            self.json
+                .as_array()
+                .map_or(from_ref(&self.json), Vec::as_slice)
+                .iter()
+                .map(item)
+                .collect(),
+        )
     }
 
     fn json(&self, _: Style) -> Option<String> {
@@ -46,11 +57,21 @@ impl Show for Document {
             Value::Array(items) => {
                 let is_used = |column: &&str| items.iter().any(|item| item.get(column).is_some());
                 let head: Vec<_> = COLUMNS.split(' ').filter(is_used).collect();
-                let row = |item: &Value| head.iter().map(|column| summary(&item[*column])).collect();
-                Table { rows: items.iter().map(row).collect(), head }
+                let row =
+                    |item: &Value| head.iter().map(|column| summary(&item[*column])).collect();
+                Table {
+                    rows: items.iter().map(row).collect(),
+                    head,
+                }
             }
-            Value::Object(fields) => Table { head: vec!["field", "value"], rows: fields.iter().map(pair).collect() },
-            value => Table { head: vec!["value"], rows: vec![vec![plain(value)]] },
+            Value::Object(fields) => Table {
+                head: vec!["field", "value"],
+                rows: fields.iter().map(pair).collect(),
+            },
+            value => Table {
+                head: vec!["value"],
+                rows: vec![vec![plain(value)]],
+            },
         })
     }
 }
@@ -64,35 +85,55 @@ pub(crate) fn summary(value: &Value) -> String {
     };
     match value {
         Value::Null => String::new(),
-        Value::Object(fields) => {
-            fields.iter().filter(|(_, value)| !is_empty(value)).map(field).collect::<Vec<_>>().join(", ")
-        }
+        Value::Object(fields) => fields
+            .iter()
+            .filter(|(_, value)| !is_empty(value))
+            .map(field)
+            .collect::<Vec<_>>()
+            .join(", "),
         value => plain(value),
     }
 }
 
 /// Formats a value: a string without quotes, all other values as JSON.
 pub(crate) fn plain(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// Sends a request to a path in the namespace, and returns the document of the answer.
-pub(crate) async fn call(context: &Context, method: Method, path: &str, body: Option<&Value>) -> Result<Value, Exit> {
+pub(crate) async fn call(
+    context: &Context,
+    method: Method,
+    path: &str,
+    body: Option<&Value>,
+) -> Result<Value, Exit> {
     let body = body.map(Value::to_string).unwrap_or_default();
-    Ok(context.client.rest(request(context, method, path, body)?).await?.into_body())
+    Ok(context
+        .client
+        .rest(request(context, method, path, body)?)
+        .await?
+        .into_body())
 }
 
-/// Reads all pages of the list at a path, and returns their items. The path ends with a query or without one.
+/// Reads all pages of the list at a path, and returns their items. The path ends with a query or
+/// without one.
 pub(crate) async fn list(context: &Context, path: &str) -> Result<Value, Exit> {
     let mut all = Vec::new();
-    let first = format!("{path}{}limit=1000", if path.contains('?') { '&' } else { '?' });
+    let first = format!(
+        "{path}{}limit=1000",
+        if path.contains('?') { '&' } else { '?' }
+    );
     let mut path = first.clone();
     loop {
         let mut page = call(context, Method::GET, &path, None).await?;
         if let Value::Array(items) = page["items"].take() {
             all.extend(items);
         }
-        let Some(token) = page["next_page_token"].as_str() else { return Ok(all.into()) };
+        let Some(token) = page["next_page_token"].as_str() else {
+            return Ok(all.into());
+        };
         path = format!("{first}&page_token={token}");
     }
 }
@@ -104,8 +145,15 @@ pub(crate) fn request(
     path: &str,
     body: impl Into<Bytes>,
 ) -> Result<Request<Bytes>, Exit> {
-    let base = context.namespace.as_ref().map_or_else(|| "/v1".to_owned(), |namespace| namespace.url());
-    let request = Request::builder().method(method).uri(format!("{base}/{path}"));
-    let request = request.header(CONTENT_TYPE, "application/json").body(body.into());
+    let base = context
+        .namespace
+        .as_ref()
+        .map_or_else(|| "/v1".to_owned(), |namespace| namespace.url());
+    let request = Request::builder()
+        .method(method)
+        .uri(format!("{base}/{path}"));
+    let request = request
+        .header(CONTENT_TYPE, "application/json")
+        .body(body.into());
     request.map_err(|error| Exit::bad_args(error.to_string()))
 }

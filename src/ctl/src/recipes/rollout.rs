@@ -14,9 +14,20 @@ use crate::recipes::rest::{Document, call, list, plain};
 /// Pause between two reads of a rollout.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) async fn run(context: &Context, set: &str, action: Option<&str>, waits: bool) -> Result<(), Exit> {
+pub(crate) async fn run(
+    context: &Context,
+    set: &str,
+    action: Option<&str>,
+    waits: bool,
+) -> Result<(), Exit> {
     if let Some(action) = action {
-        call(context, Method::POST, &format!("configs/{set}/rollout/{action}"), None).await?;
+        call(
+            context,
+            Method::POST,
+            &format!("configs/{set}/rollout/{action}"),
+            None,
+        )
+        .await?;
     }
     let rollout = read(context, set).await?;
     if waits {
@@ -30,19 +41,29 @@ async fn show(context: &Context, set: &str, mut rollout: Value) -> Result<(), Ex
     if rollout["failed"] != 0 {
         let clients = list(context, &format!("configs/{set}/clients")).await?;
         let clients = clients.as_array().into_iter().flatten();
-        let failed = clients.filter(|client| client["last_failure"]["version"] == rollout["version"]);
+        let failed =
+            clients.filter(|client| client["last_failure"]["version"] == rollout["version"]);
         let failure = |client: &Value| json!({ "name": client["name"], "error": client["last_failure"]["error"] });
         rollout["failures"] = failed.map(failure).collect();
     }
-    context.out.show(&Document { json: rollout, lines })
+    context.out.show(&Document {
+        json: rollout,
+        lines,
+    })
 }
 
 pub(crate) async fn read(context: &Context, set: &str) -> Result<Value, Exit> {
-    call(context, Method::GET, &format!("configs/{set}/rollout"), None).await
+    call(
+        context,
+        Method::GET,
+        &format!("configs/{set}/rollout"),
+        None,
+    )
+    .await
 }
 
-/// Prints the rollout of a release now and after each change, until it ends or waits for a promotion. Fails if it was halted, rolled back or
-/// aborted.
+/// Prints the rollout of a release now and after each change, until it ends or waits for a
+/// promotion. Fails if it was halted, rolled back or aborted.
 pub(crate) async fn follow(context: &Context, set: &str, version: &Value) -> Result<(), Exit> {
     let mut shown = Value::Null;
     loop {
@@ -59,21 +80,35 @@ pub(crate) async fn follow(context: &Context, set: &str, version: &Value) -> Res
         match plain(&rollout["state"]).as_str() {
             "scheduled" | "running" | "paused" => sleep(READ_INTERVAL).await,
             "completed" | "ready" => return Ok(()),
-            state => return Err(Exit::failed(format!("the rollout of version {version} is {state}"))),
+            state => {
+                return Err(Exit::failed(format!(
+                    "the rollout of version {version} is {state}"
+                )));
+            }
         }
         shown = rollout;
     }
 }
 
-/// Formats a rollout: its state, how many clients have applied the release, how many the step requires, the clients that failed, and what an
-/// operator can do if the rollout does not continue by itself.
+/// Formats a rollout: its state, how many clients have applied the release, how many the step
+/// requires, the clients that failed, and what an operator can do if the rollout does not continue
+/// by itself.
 pub(crate) fn lines(rollout: &Value) -> String {
-    let [version, step, applied, failed] = ["version", "step", "applied", "failed"].map(|field| &rollout[field]);
-    let steps = rollout["steps"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let current = step.as_u64().and_then(|step| steps.get(usize::try_from(step).ok()?.checked_sub(1)?));
+    let [version, step, applied, failed] =
+        ["version", "step", "applied", "failed"].map(|field| &rollout[field]);
+    let steps = rollout["steps"]
+        .as_array()
+        .map(Vec::as_slice)
+        .unwrap_or_default();
+    let current = step
+        .as_u64()
+        .and_then(|step| steps.get(usize::try_from(step).ok()?.checked_sub(1)?));
     let current = current.unwrap_or(&Value::Null);
-    let (needed, selected) = (current["min_acks"].as_u64(), rollout["selected"].as_u64());
-    let required = needed.map(|needed| format!(", {needed} required")).unwrap_or_default();
+    let needed = current["min_acks"].as_u64();
+    let selected = rollout["selected"].as_u64();
+    let required = needed
+        .map(|needed| format!(", {needed} required"))
+        .unwrap_or_default();
     let is_baking = rollout["baking"] == true;
     let state = plain(&rollout["state"]);
     let hint = if state == "ready" {
@@ -86,11 +121,21 @@ pub(crate) fn lines(rollout: &Value) -> String {
     } else {
         String::new()
     };
-    let state = if is_baking { format!("baking for {}", plain(&current["bake"])) } else { state };
+    let state = if is_baking {
+        format!("baking for {}", plain(&current["bake"]))
+    } else {
+        state
+    };
     let failures = rollout["failures"].as_array().into_iter().flatten();
-    let failures: String =
-        failures.map(|client| format!("{} failed{}\n", plain(&client["name"]), reason(client))).collect();
-    let reverted: Vec<_> = rollout["reverted"].as_array().into_iter().flatten().map(plain).collect();
+    let failures: String = failures
+        .map(|client| format!("{} failed{}\n", plain(&client["name"]), reason(client)))
+        .collect();
+    let reverted: Vec<_> = rollout["reverted"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(plain)
+        .collect();
     let withdrawn = if reverted.is_empty() {
         String::new()
     } else {

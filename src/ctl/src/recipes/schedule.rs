@@ -14,7 +14,12 @@ pub(crate) async fn run(context: &Context, task: &Schedule) -> Result<(), Exit> 
     let json = match task {
         Schedule::List => list(context, "schedules").await?,
         Schedule::Get { name } => call(context, Method::GET, &path(name), None).await?,
-        Schedule::Set { name, cron, time_zone, queue } => {
+        Schedule::Set {
+            name,
+            cron,
+            time_zone,
+            queue,
+        } => {
             let mut body = json!({ "cron": cron, "time_zone": time_zone });
             if let Some(queue) = queue {
                 body["queue"] = json!(queue);
@@ -33,7 +38,8 @@ pub(crate) async fn run(context: &Context, task: &Schedule) -> Result<(), Exit> 
 
 async fn pause(context: &Context, path: &str, paused: bool) -> Result<Value, Exit> {
     let known = call(context, Method::GET, path, None).await?;
-    let fields = ["cron", "time_zone", "queue"].map(|field| (field.to_owned(), known[field].clone()));
+    let fields =
+        ["cron", "time_zone", "queue"].map(|field| (field.to_owned(), known[field].clone()));
     let mut body = Value::Object(fields.into_iter().collect());
     body["paused"] = json!(paused);
     call(context, Method::PUT, path, Some(&body)).await

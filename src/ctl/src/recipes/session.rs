@@ -1,4 +1,5 @@
-//! Command `session`: lists sessions, and ends them. The end of a session releases all that it holds.
+//! Command `session`: lists sessions, and ends them. The end of a session releases all that it
+//! holds.
 
 use etcd_client::http::Method;
 use serde_json::Value;

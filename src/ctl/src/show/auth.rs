@@ -1,8 +1,8 @@
 //! Output of answers about authentication, users and roles.
 
 use etcd_client::pb::{
-    AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse, AuthUserGetResponse, AuthUserListResponse,
-    Permission, permission,
+    AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse, AuthUserGetResponse,
+    AuthUserListResponse, Permission, permission,
 };
 use etcd_client::request::prefix_end;
 use prost::Message as _;
@@ -14,11 +14,16 @@ use super::{Show, Style};
 
 impl Show for AuthStatusResponse {
     fn simple(&self, _: Style) -> String {
-        format!("Authentication Status: {}\nAuthRevision: {}\n", self.enabled, self.auth_revision)
+        format!(
+            "Authentication Status: {}\nAuthRevision: {}\n",
+            self.enabled, self.auth_revision
+        )
     }
 
     fn json(&self, _: Style) -> Option<String> {
-        let object = Object::new().object("header", header(self.header.as_ref())).flag("enabled", self.enabled);
+        let object = Object::new()
+            .object("header", header(self.header.as_ref()))
+            .flag("enabled", self.enabled);
         Some(object.number("authRevision", self.auth_revision).end())
     }
 }
@@ -31,13 +36,23 @@ pub(crate) struct UserShown<'a> {
 
 impl Show for UserShown<'_> {
     fn simple(&self, _: Style) -> String {
-        let roles: String = self.response.roles.iter().map(|role| format!(" {role}")).collect();
+        let roles: String = self
+            .response
+            .roles
+            .iter()
+            .map(|role| format!(" {role}"))
+            .collect();
         format!("User: {}\nRoles:{roles}\n", self.name)
     }
 
     fn json(&self, _: Style) -> Option<String> {
         let roles = self.response.roles.iter().map(|role| text(role));
-        Some(Object::new().object("header", header(self.response.header.as_ref())).list("roles", roles).end())
+        Some(
+            Object::new()
+                .object("header", header(self.response.header.as_ref()))
+                .list("roles", roles)
+                .end(),
+        )
     }
 
     fn protobuf(&self) -> Option<Vec<u8>> {
@@ -52,7 +67,12 @@ impl Show for AuthUserListResponse {
 
     fn json(&self, _: Style) -> Option<String> {
         let users = self.users.iter().map(|user| text(user));
-        Some(Object::new().object("header", header(self.header.as_ref())).list("users", users).end())
+        Some(
+            Object::new()
+                .object("header", header(self.header.as_ref()))
+                .list("users", users)
+                .end(),
+        )
     }
 }
 
@@ -62,13 +82,25 @@ impl Show for AuthRoleListResponse {
     }
 
     fn fields(&self) -> Option<String> {
-        let roles: String = self.roles.iter().map(|role| format!(" {}", quoted(role.as_bytes()))).collect();
-        Some(format!("{}\"Roles\" :{roles}\n", fields_of_header(self.header.as_ref())))
+        let roles: String = self
+            .roles
+            .iter()
+            .map(|role| format!(" {}", quoted(role.as_bytes())))
+            .collect();
+        Some(format!(
+            "{}\"Roles\" :{roles}\n",
+            fields_of_header(self.header.as_ref())
+        ))
     }
 
     fn json(&self, _: Style) -> Option<String> {
         let roles = self.roles.iter().map(|role| text(role));
-        Some(Object::new().object("header", header(self.header.as_ref())).list("roles", roles).end())
+        Some(
+            Object::new()
+                .object("header", header(self.header.as_ref()))
+                .list("roles", roles)
+                .end(),
+        )
     }
 }
 
@@ -90,7 +122,8 @@ pub(crate) fn range(key: &[u8], end: &[u8]) -> String {
 impl Show for RoleShown<'_> {
     fn simple(&self, _: Style) -> String {
         let line = |permission: &Permission| {
-            let (key, end) = (&permission.key, &permission.range_end);
+            let key = &permission.key;
+            let end = &permission.range_end;
             if end.is_empty() {
                 return format!("\t{}\n", String::from_utf8_lossy(key));
             }
@@ -103,19 +136,30 @@ impl Show for RoleShown<'_> {
         };
         let of = |kind: permission::Type| {
             let is = move |permission: &&Permission| {
-                permission.perm_type() == kind || permission.perm_type() == permission::Type::Readwrite
+                permission.perm_type() == kind
+                    || permission.perm_type() == permission::Type::Readwrite
             };
-            self.response.perm.iter().filter(is).map(line).collect::<String>()
+            self.response
+                .perm
+                .iter()
+                .filter(is)
+                .map(line)
+                .collect::<String>()
         };
-        let (read, write) = (of(permission::Type::Read), of(permission::Type::Write));
+        let read = of(permission::Type::Read);
+        let write = of(permission::Type::Write);
         format!("Role {}\nKV Read:\n{read}KV Write:\n{write}", self.name)
     }
 
     fn fields(&self) -> Option<String> {
         let one = |permission: &Permission| {
-            let (key, end) = (quoted(&permission.key), quoted(&permission.range_end));
+            let key = quoted(&permission.key);
+            let end = quoted(&permission.range_end);
             // etcdctl prints two blanks here.
-            format!("\"PermType\" :  {}\n\"Key\" : {key}\n\"RangeEnd\" : {end}\n", permission.perm_type().as_str_name())
+            format!(
+                "\"PermType\" :  {}\n\"Key\" : {key}\n\"RangeEnd\" : {end}\n",
+                permission.perm_type().as_str_name()
+            )
         };
         let permissions: String = self.response.perm.iter().map(one).collect();
         Some(fields_of_header(self.response.header.as_ref()) + &permissions)
@@ -130,7 +174,11 @@ impl Show for RoleShown<'_> {
                 .end()
         };
         let object = Object::new().object("header", header(self.response.header.as_ref()));
-        Some(object.list("perm", self.response.perm.iter().map(one)).end())
+        Some(
+            object
+                .list("perm", self.response.perm.iter().map(one))
+                .end(),
+        )
     }
 
     fn protobuf(&self) -> Option<Vec<u8>> {

@@ -18,8 +18,18 @@ pub(crate) struct Confirmation {
 }
 
 impl Confirmation {
-    pub(crate) fn new(text: String, header: Option<ResponseHeader>, message: &impl prost::Message) -> Self {
-        Self { text, header, members: None, added: None, protobuf: message.encode_to_vec() }
+    pub(crate) fn new(
+        text: String,
+        header: Option<ResponseHeader>,
+        message: &impl prost::Message,
+    ) -> Self {
+        Self {
+            text,
+            header,
+            members: None,
+            added: None,
+            protobuf: message.encode_to_vec(),
+        }
     }
 }
 
@@ -29,16 +39,25 @@ impl Show for Confirmation {
     }
 
     fn fields(&self) -> Option<String> {
-        self.members.is_none().then(|| fields_of_header(self.header.as_ref()))
+        self.members
+            .is_none()
+            .then(|| fields_of_header(self.header.as_ref()))
     }
 
     fn json(&self, style: Style) -> Option<String> {
         let Some(members) = &self.members else {
-            return Some(Object::new().object("header", header(self.header.as_ref())).end());
+            return Some(
+                Object::new()
+                    .object("header", header(self.header.as_ref()))
+                    .end(),
+            );
         };
         let object = Object::new()
             .object("header", member_header(self.header.as_ref(), style))
-            .object("member", self.added.as_ref().map(|added| member(added, style)))
+            .object(
+                "member",
+                self.added.as_ref().map(|added| member(added, style)),
+            )
             .list("members", members.iter().map(|one| member(one, style)));
         Some(object.end())
     }
@@ -51,17 +70,23 @@ impl Show for Confirmation {
 impl Show for MemberListResponse {
     fn fields(&self) -> Option<String> {
         let urls = |name: &str, urls: &[String]| {
-            urls.iter().map(|url| format!("\"{name}\" : {}\n", quoted(url.as_bytes()))).collect::<String>()
+            urls.iter()
+                .map(|url| format!("\"{name}\" : {}\n", quoted(url.as_bytes())))
+                .collect::<String>()
         };
         let member = |member: &Member| {
-            let (name, peers) = (quoted(member.name.as_bytes()), urls("PeerURL", &member.peer_ur_ls));
+            let name = quoted(member.name.as_bytes());
+            let peers = urls("PeerURL", &member.peer_ur_ls);
             let clients = urls("ClientURL", &member.client_ur_ls);
             format!(
                 "\"ID\" : {}\n\"Name\" : {name}\n{peers}{clients}\"IsLearner\" : {}\n\n",
                 member.id, member.is_learner
             )
         };
-        Some(fields_of_header(self.header.as_ref()) + &self.members.iter().map(member).collect::<String>())
+        Some(
+            fields_of_header(self.header.as_ref())
+                + &self.members.iter().map(member).collect::<String>(),
+        )
     }
 
     fn json(&self, style: Style) -> Option<String> {
@@ -73,7 +98,11 @@ impl Show for MemberListResponse {
 
     fn table(&self) -> Option<Table> {
         let row = |member: &Member| {
-            let status = if member.name.is_empty() { "unstarted" } else { "started" };
+            let status = if member.name.is_empty() {
+                "unstarted"
+            } else {
+                "started"
+            };
             vec![
                 format!("{:x}", member.id),
                 status.to_owned(),
@@ -83,8 +112,18 @@ impl Show for MemberListResponse {
                 member.is_learner.to_string(),
             ]
         };
-        let head = vec!["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"];
-        Some(Table { head, rows: self.members.iter().map(row).collect() })
+        let head = vec![
+            "ID",
+            "Status",
+            "Name",
+            "Peer Addrs",
+            "Client Addrs",
+            "Is Learner",
+        ];
+        Some(Table {
+            head,
+            rows: self.members.iter().map(row).collect(),
+        })
     }
 }
 
@@ -94,7 +133,9 @@ impl Show for AlarmResponse {
             let name = alarm.alarm().as_str_name();
             match alarm.alarm() {
                 AlarmType::None => format!("memberID:{} \n", alarm.member_id),
-                AlarmType::Nospace | AlarmType::Corrupt => format!("memberID:{} alarm:{name} \n", alarm.member_id),
+                AlarmType::Nospace | AlarmType::Corrupt => {
+                    format!("memberID:{} alarm:{name} \n", alarm.member_id)
+                }
             }
         };
         self.alarms.iter().map(line).collect()
@@ -102,14 +143,24 @@ impl Show for AlarmResponse {
 
     fn fields(&self) -> Option<String> {
         let one = |alarm: &etcd_client::pb::AlarmMember| {
-            format!("\"MemberID\" : {}\n\"AlarmType\" : {}\n\n", alarm.member_id, alarm.alarm().as_str_name())
+            format!(
+                "\"MemberID\" : {}\n\"AlarmType\" : {}\n\n",
+                alarm.member_id,
+                alarm.alarm().as_str_name()
+            )
         };
-        Some(fields_of_header(self.header.as_ref()) + &self.alarms.iter().map(one).collect::<String>())
+        Some(
+            fields_of_header(self.header.as_ref())
+                + &self.alarms.iter().map(one).collect::<String>(),
+        )
     }
 
     fn json(&self, _: Style) -> Option<String> {
         let one = |alarm: &etcd_client::pb::AlarmMember| {
-            Object::new().number("memberID", alarm.member_id).number("alarm", alarm.alarm).end()
+            Object::new()
+                .number("memberID", alarm.member_id)
+                .number("alarm", alarm.alarm)
+                .end()
         };
         let object = Object::new().object("header", header(self.header.as_ref()));
         Some(object.list("alarms", self.alarms.iter().map(one)).end())

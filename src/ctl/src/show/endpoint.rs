@@ -16,21 +16,26 @@ pub(crate) struct Health {
     pub(crate) error: Option<String>,
 }
 
-/// Health of several endpoints. The simple format leaves out unhealthy ones: the command prints them on stderr.
+/// Health of several endpoints. The simple format leaves out unhealthy ones: the command prints
+/// them on stderr.
 pub(crate) struct Healths(pub(crate) Vec<Health>);
 
 impl Show for Healths {
     fn simple(&self, _: Style) -> String {
         let well = self.0.iter().filter(|health| health.error.is_none());
         let line = |health: &Health| {
-            format!("{} is healthy: successfully committed proposal: took = {:?}\n", health.endpoint, health.took)
+            format!(
+                "{} is healthy: successfully committed proposal: took = {:?}\n",
+                health.endpoint, health.took
+            )
         };
         well.map(line).collect()
     }
 
     fn fields(&self) -> Option<String> {
         let one = |health: &Health| {
-            let (endpoint, error) = (quoted(health.endpoint.as_bytes()), health.error.as_deref().unwrap_or_default());
+            let endpoint = quoted(health.endpoint.as_bytes());
+            let error = health.error.as_deref().unwrap_or_default();
             let is_well = health.error.is_none();
             format!(
                 "\"Endpoint\" : {endpoint}\n\"Health\" : {is_well}\n\"Took\" : {:?}\n\"Error\" : {error}\n\n",
@@ -46,7 +51,9 @@ impl Show for Healths {
                 .raw("endpoint", text(&health.endpoint))
                 .raw("health", health.error.is_none())
                 .raw("took", text(&format!("{:?}", health.took)));
-            object.text("error", health.error.as_deref().unwrap_or_default()).end()
+            object
+                .text("error", health.error.as_deref().unwrap_or_default())
+                .end()
         };
         Some(array(self.0.iter().map(one)))
     }
@@ -54,9 +61,17 @@ impl Show for Healths {
     fn table(&self) -> Option<Table> {
         let row = |health: &Health| {
             let error = health.error.clone().unwrap_or_default();
-            vec![health.endpoint.clone(), health.error.is_none().to_string(), format!("{:?}", health.took), error]
+            vec![
+                health.endpoint.clone(),
+                health.error.is_none().to_string(),
+                format!("{:?}", health.took),
+                error,
+            ]
         };
-        Some(Table { head: vec!["Endpoint", "Health", "Took", "Error"], rows: self.0.iter().map(row).collect() })
+        Some(Table {
+            head: vec!["Endpoint", "Health", "Took", "Error"],
+            rows: self.0.iter().map(row).collect(),
+        })
     }
 }
 
@@ -100,7 +115,10 @@ impl Show for Statuses {
                 .end()
         };
         let one = |(endpoint, answer): &(String, StatusResponse)| {
-            Object::new().raw("Endpoint", text(endpoint)).raw("Status", status(answer)).end()
+            Object::new()
+                .raw("Endpoint", text(endpoint))
+                .raw("Status", status(answer))
+                .end()
         };
         Some(array(self.0.iter().map(one)))
     }
@@ -133,7 +151,10 @@ impl Show for Statuses {
             "Raft Applied Index",
             "Errors",
         ];
-        Some(Table { head, rows: self.0.iter().map(row).collect() })
+        Some(Table {
+            head,
+            rows: self.0.iter().map(row).collect(),
+        })
     }
 }
 
@@ -144,7 +165,11 @@ impl Show for Hashes {
     fn fields(&self) -> Option<String> {
         let one = |(endpoint, hash): &(String, HashKvResponse)| {
             let header = fields_of_header(hash.header.as_ref());
-            format!("{header}\"Endpoint\" : {}\n\"Hash\" : {}\n\n", quoted(endpoint.as_bytes()), hash.hash)
+            format!(
+                "{header}\"Endpoint\" : {}\n\"Hash\" : {}\n\n",
+                quoted(endpoint.as_bytes()),
+                hash.hash
+            )
         };
         Some(self.0.iter().map(one).collect())
     }
@@ -158,13 +183,23 @@ impl Show for Hashes {
                 .end()
         };
         let one = |(endpoint, answer): &(String, HashKvResponse)| {
-            Object::new().raw("Endpoint", text(endpoint)).raw("HashKV", hash(answer)).end()
+            Object::new()
+                .raw("Endpoint", text(endpoint))
+                .raw("HashKV", hash(answer))
+                .end()
         };
         Some(array(self.0.iter().map(one)))
     }
 
     fn table(&self) -> Option<Table> {
-        let rows = self.0.iter().map(|(endpoint, hash)| vec![endpoint.clone(), hash.hash.to_string()]).collect();
-        Some(Table { head: vec!["Endpoint", "Hash"], rows })
+        let rows = self
+            .0
+            .iter()
+            .map(|(endpoint, hash)| vec![endpoint.clone(), hash.hash.to_string()])
+            .collect();
+        Some(Table {
+            head: vec!["Endpoint", "Hash"],
+            rows,
+        })
     }
 }

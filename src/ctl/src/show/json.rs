@@ -1,4 +1,5 @@
-//! JSON in the form in which Go encodes etcd's messages: fields in their order, none with the value zero, bytes in base64, and no numbers as strings.
+//! JSON in the form in which Go encodes etcd's messages: fields in their order, none with the value
+//! zero, bytes in base64, and no numbers as strings.
 
 use std::fmt::{Display, Write as _};
 
@@ -27,17 +28,29 @@ impl Object {
 
     /// Adds a number, unless it is zero.
     pub(crate) fn number<T: Display + Default + PartialEq>(self, name: &str, value: T) -> Self {
-        if value == T::default() { self } else { self.raw(name, value) }
+        if value == T::default() {
+            self
+        } else {
+            self.raw(name, value)
+        }
     }
 
     /// Adds a string, unless it is empty.
     pub(crate) fn text(self, name: &str, value: &str) -> Self {
-        if value.is_empty() { self } else { self.raw(name, text(value)) }
+        if value.is_empty() {
+            self
+        } else {
+            self.raw(name, text(value))
+        }
     }
 
     /// Adds bytes, unless there are none.
     pub(crate) fn bytes(self, name: &str, value: &[u8]) -> Self {
-        if value.is_empty() { self } else { self.raw(name, bytes(value)) }
+        if value.is_empty() {
+            self
+        } else {
+            self.raw(name, bytes(value))
+        }
     }
 
     /// Adds `true`, or nothing if the value is false.
@@ -48,7 +61,11 @@ impl Object {
     /// Adds a list, unless it is empty.
     pub(crate) fn list(self, name: &str, items: impl IntoIterator<Item = String>) -> Self {
         let json = array(items);
-        if json == "[]" { self } else { self.raw(name, json) }
+        if json == "[]" {
+            self
+        } else {
+            self.raw(name, json)
+        }
     }
 
     /// Adds an object, if there is one.
@@ -128,7 +145,8 @@ pub(crate) fn member(member: &Member, style: Style) -> String {
         .end()
 }
 
-/// Encodes the header of an answer about members. In the hexadecimal style, its ids are hexadecimal strings.
+/// Encodes the header of an answer about members. In the hexadecimal style, its ids are hexadecimal
+/// strings.
 pub(crate) fn member_header(header: Option<&ResponseHeader>, style: Style) -> Option<String> {
     let header = header?;
     if !style.hex {

@@ -3,8 +3,8 @@
 use etcd_client::pb::event::EventType;
 use etcd_client::pb::response_op::Response;
 use etcd_client::pb::{
-    DeleteRangeResponse, Event, KeyValue, PutResponse, RangeResponse, ResponseHeader, ResponseOp, TxnResponse,
-    WatchResponse,
+    DeleteRangeResponse, Event, KeyValue, PutResponse, RangeResponse, ResponseHeader, ResponseOp,
+    TxnResponse, WatchResponse,
 };
 
 use super::go_format::quoted;
@@ -15,12 +15,22 @@ use super::{Show, Style};
 fn simple_of<'a>(kvs: impl IntoIterator<Item = &'a KeyValue>, style: Style) -> String {
     let line = |bytes: &[u8]| {
         if style.hex {
-            bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect::<String>() + "\n"
+            bytes
+                .iter()
+                .map(|byte| format!("\\x{byte:02x}"))
+                .collect::<String>()
+                + "\n"
         } else {
             format!("{}\n", String::from_utf8_lossy(bytes))
         }
     };
-    let lines = |kv: &KeyValue| if style.value_only { line(&kv.value) } else { line(&kv.key) + &line(&kv.value) };
+    let lines = |kv: &KeyValue| {
+        if style.value_only {
+            line(&kv.value)
+        } else {
+            line(&kv.key) + &line(&kv.value)
+        }
+    };
     kvs.into_iter().map(lines).collect()
 }
 
@@ -55,8 +65,12 @@ impl Show for RangeResponse {
     }
 
     fn fields(&self) -> Option<String> {
-        let (header, kvs) = (fields_of_header(self.header.as_ref()), fields_of("", &self.kvs));
-        Some(format!("{header}{kvs}\"More\" : {}\n\"Count\" : {}\n", self.more, self.count))
+        let header = fields_of_header(self.header.as_ref());
+        let kvs = fields_of("", &self.kvs);
+        Some(format!(
+            "{header}{kvs}\"More\" : {}\n\"Count\" : {}\n",
+            self.more, self.count
+        ))
     }
 
     fn json(&self, _: Style) -> Option<String> {
@@ -80,7 +94,11 @@ impl Show for PutResponse {
 
     fn json(&self, _: Style) -> Option<String> {
         let object = Object::new().object("header", header(self.header.as_ref()));
-        Some(object.object("prev_kv", self.prev_kv.as_ref().map(key_value)).end())
+        Some(
+            object
+                .object("prev_kv", self.prev_kv.as_ref().map(key_value))
+                .end(),
+        )
     }
 }
 
@@ -91,7 +109,11 @@ impl Show for DeleteRangeResponse {
 
     fn fields(&self) -> Option<String> {
         let previous = fields_of("Prev", &self.prev_kvs);
-        Some(format!("{}\"Deleted\" : {}\n{previous}", fields_of_header(self.header.as_ref()), self.deleted))
+        Some(format!(
+            "{}\"Deleted\" : {}\n{previous}",
+            fields_of_header(self.header.as_ref()),
+            self.deleted
+        ))
     }
 
     fn json(&self, _: Style) -> Option<String> {
@@ -105,30 +127,55 @@ impl Show for DeleteRangeResponse {
 
 impl Show for TxnResponse {
     fn simple(&self, style: Style) -> String {
-        let result = if self.succeeded { "SUCCESS\n" } else { "FAILURE\n" };
-        let answers = self.responses.iter().filter_map(answer).map(|(_, answer)| format!("\n{}", answer.simple(style)));
+        let result = if self.succeeded {
+            "SUCCESS\n"
+        } else {
+            "FAILURE\n"
+        };
+        let answers = self
+            .responses
+            .iter()
+            .filter_map(answer)
+            .map(|(_, answer)| format!("\n{}", answer.simple(style)));
         result.to_owned() + &answers.collect::<String>()
     }
 
     fn fields(&self) -> Option<String> {
-        let answers: String = self.responses.iter().filter_map(|op| answer(op)?.1.fields()).collect();
-        Some(format!("{}\"Succeeded\" : {}\n{answers}", fields_of_header(self.header.as_ref()), self.succeeded))
+        let answers: String = self
+            .responses
+            .iter()
+            .filter_map(|op| answer(op)?.1.fields())
+            .collect();
+        Some(format!(
+            "{}\"Succeeded\" : {}\n{answers}",
+            fields_of_header(self.header.as_ref()),
+            self.succeeded
+        ))
     }
 
     fn json(&self, style: Style) -> Option<String> {
         // The field of an answer has the name of Go's type.
         let op = |(name, answer): (&str, &dyn Show)| {
-            Object::new().raw("Response", Object::new().object(name, answer.json(style)).end()).end()
+            Object::new()
+                .raw(
+                    "Response",
+                    Object::new().object(name, answer.json(style)).end(),
+                )
+                .end()
         };
         let object = Object::new()
             .object("header", header(self.header.as_ref()))
             .flag("succeeded", self.succeeded)
-            .list("responses", self.responses.iter().filter_map(answer).map(op));
+            .list(
+                "responses",
+                self.responses.iter().filter_map(answer).map(op),
+            );
         Some(object.end())
     }
 }
 
-/// Returns an answer within a transaction, with the name of its type in Go. Every server sends one for each operation.
+/// Returns an answer within a transaction, with the name of its type in Go. Every server sends one
+/// for each operation.
 fn answer(op: &ResponseOp) -> Option<(&'static str, &dyn Show)> {
     Some(match op.response.as_ref()? {
         Response::ResponseRange(range) => ("ResponseRange", range),
@@ -145,28 +192,52 @@ impl Show for Watched<'_> {
     fn simple(&self, style: Style) -> String {
         let event = |event: &Event| {
             let kvs = event.prev_kv.iter().chain(&event.kv);
-            format!("{}\n{}", event.r#type().as_str_name(), simple_of(kvs, style))
+            format!(
+                "{}\n{}",
+                event.r#type().as_str_name(),
+                simple_of(kvs, style)
+            )
         };
         self.0.events.iter().map(event).collect()
     }
 
     fn fields(&self) -> Option<String> {
         let event = |event: &Event| {
-            let (previous, kv) = (fields_of("Prev", &event.prev_kv), fields_of("", &event.kv));
-            format!("\"Type\" : {}\n{previous}{kv}", event.r#type().as_str_name())
+            let previous = fields_of("Prev", &event.prev_kv);
+            let kv = fields_of("", &event.kv);
+            format!(
+                "\"Type\" : {}\n{previous}{kv}",
+                event.r#type().as_str_name()
+            )
         };
-        Some(fields_of_header(self.0.header.as_ref()) + &self.0.events.iter().map(event).collect::<String>())
+        Some(
+            fields_of_header(self.0.header.as_ref())
+                + &self.0.events.iter().map(event).collect::<String>(),
+        )
     }
 
     fn json(&self, _: Style) -> Option<String> {
         let event = |event: &Event| {
-            let object = if event.r#type() == EventType::Put { Object::new() } else { Object::new().raw("type", 1) };
+            let object = if event.r#type() == EventType::Put {
+                Object::new()
+            } else {
+                Object::new().raw("type", 1)
+            };
             let object = object.object("kv", event.kv.as_ref().map(key_value));
-            object.object("prev_kv", event.prev_kv.as_ref().map(key_value)).end()
+            object
+                .object("prev_kv", event.prev_kv.as_ref().map(key_value))
+                .end()
         };
-        let events = if self.0.events.is_empty() { "null".to_owned() } else { array(self.0.events.iter().map(event)) };
+        let events = if self.0.events.is_empty() {
+            "null".to_owned()
+        } else {
+            array(self.0.events.iter().map(event))
+        };
         let object = Object::new()
-            .raw("Header", header_fields(Object::new(), self.0.header.as_ref()).end())
+            .raw(
+                "Header",
+                header_fields(Object::new(), self.0.header.as_ref()).end(),
+            )
             .raw("Events", events)
             .raw("CompactRevision", self.0.compact_revision)
             .raw("Canceled", self.0.canceled)
@@ -175,6 +246,12 @@ impl Show for Watched<'_> {
     }
 
     fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(self.0.events.iter().flat_map(prost::Message::encode_to_vec).collect())
+        Some(
+            self.0
+                .events
+                .iter()
+                .flat_map(prost::Message::encode_to_vec)
+                .collect(),
+        )
     }
 }

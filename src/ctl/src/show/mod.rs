@@ -64,7 +64,8 @@ pub(crate) trait Show {
         None
     }
 
-    /// The encoded message in the answer. If the answer is a message itself, see [`Printer::show_message`].
+    /// The encoded message in the answer. If the answer is a message itself, see
+    /// [`Printer::show_message`].
     fn protobuf(&self) -> Option<Vec<u8>> {
         None
     }
@@ -80,21 +81,35 @@ impl Printer {
             "protobuf" => Format::Protobuf,
             _ => return Err(Exit::bad_feature("unsupported output format")),
         };
-        Ok(Self { format, style: Style { hex, value_only: false } })
+        Ok(Self {
+            format,
+            style: Style {
+                hex,
+                value_only: false,
+            },
+        })
     }
 
     /// Prints a message of etcd's API, which also has the format `protobuf`.
     pub(crate) fn show_message(&self, answer: &(impl Show + prost::Message)) -> Result<(), Exit> {
-        if self.format == Format::Protobuf { write(&answer.encode_to_vec()) } else { self.show(answer) }
+        if self.format == Format::Protobuf {
+            write(&answer.encode_to_vec())
+        } else {
+            self.show(answer)
+        }
     }
 
     /// Prints an answer.
     pub(crate) fn show(&self, answer: &impl Show) -> Result<(), Exit> {
-        let unsupported = |name: &str| Exit::bad_feature(format!("{name} not supported as output format"));
+        let unsupported =
+            |name: &str| Exit::bad_feature(format!("{name} not supported as output format"));
         let text = match self.format {
             Format::Simple => answer.simple(self.style),
             Format::Fields => answer.fields().ok_or_else(|| unsupported("fields"))?,
-            Format::Json => format!("{}\n", answer.json(self.style).ok_or_else(|| unsupported("json"))?),
+            Format::Json => format!(
+                "{}\n",
+                answer.json(self.style).ok_or_else(|| unsupported("json"))?
+            ),
             Format::Table => answer.table().ok_or_else(|| unsupported("table"))?.render(),
             Format::Protobuf => {
                 return write(&answer.protobuf().ok_or_else(|| unsupported("protobuf"))?);

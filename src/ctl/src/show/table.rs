@@ -10,7 +10,10 @@ pub(crate) struct Table {
 impl Table {
     /// Formats only the rows, separated by commas, for the simple format.
     pub(crate) fn lines(&self) -> String {
-        self.rows.iter().map(|row| format!("{}\n", row.join(", "))).collect()
+        self.rows
+            .iter()
+            .map(|row| format!("{}\n", row.join(", ")))
+            .collect()
     }
 
     pub(crate) fn render(&self) -> String {
@@ -19,11 +22,18 @@ impl Table {
         }
         let widths: Vec<usize> = (0..self.head.len())
             .map(|column| {
-                let cells = self.rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count());
+                let cells = self
+                    .rows
+                    .iter()
+                    .filter_map(|row| row.get(column))
+                    .map(|cell| cell.chars().count());
                 cells.chain([self.head[column].len()]).max().unwrap_or(0)
             })
             .collect();
-        let border: String = widths.iter().map(|width| format!("+{}", "-".repeat(width + 2))).collect();
+        let border: String = widths
+            .iter()
+            .map(|width| format!("+{}", "-".repeat(width + 2)))
+            .collect();
         let border = format!("{border}+\n");
         let head: String = self
             .head
@@ -33,7 +43,11 @@ impl Table {
             .collect();
         let mut out = format!("{border}{head}|\n{border}");
         for row in &self.rows {
-            let line: String = row.iter().zip(&widths).map(|(cell, width)| format!("| {cell:>width$} ")).collect();
+            let line: String = row
+                .iter()
+                .zip(&widths)
+                .map(|(cell, width)| format!("| {cell:>width$} "))
+                .collect();
             out.push_str(&format!("{line}|\n"));
         }
         if !self.rows.is_empty() {
@@ -46,7 +60,11 @@ impl Table {
 /// Formats one row below its column names, as etcdctl draws tables.
 #[must_use]
 pub fn table(head: Vec<&'static str>, row: Vec<String>) -> String {
-    Table { head, rows: vec![row] }.render()
+    Table {
+        head,
+        rows: vec![row],
+    }
+    .render()
 }
 
 fn centred(text: &str, width: usize) -> String {

@@ -53,12 +53,21 @@ pub(super) fn member(folder: &Path) -> node::Config {
 }
 
 /// Serves a member on a free port, and returns its address.
-pub(super) async fn serve(server: &api::Server, tls: Option<Acceptor>, stopping: latest::Receiver<bool>) -> SocketAddr {
+pub(super) async fn serve(
+    server: &api::Server,
+    tls: Option<Acceptor>,
+    stopping: latest::Receiver<bool>,
+) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(
-        server.clone().run_at(Port { listener: listener.into(), tls, apis: ServedApis::Everything }, stopping),
-    );
+    tokio::spawn(server.clone().run_at(
+        Port {
+            listener: listener.into(),
+            tls,
+            apis: ServedApis::Everything,
+        },
+        stopping,
+    ));
     address
 }
 
@@ -72,20 +81,63 @@ async fn the_memory_that_keys_take_is_said_and_nothing_of_them_stays() {
     let plain = serve(&server, None, stopping.clone()).await;
     let made = self_signed(folder.path(), &["localhost".to_owned()], 1).unwrap();
     let protocols = &["h2", "http/1.1"];
-    let tls = Server { cert: made.cert, key: made.key, callers: Callers::Anyone, policy: Policy::default(), protocols };
+    let tls = Server {
+        cert: made.cert,
+        key: made.key,
+        callers: Callers::Anyone,
+        policy: Policy::default(),
+        protocols,
+    };
     let secured = serve(&server, Some(Acceptor::new(tls).unwrap()), stopping).await;
 
-    let (load, prefix) = ("s".to_owned(), "/check/".to_owned());
-    let flags = Workload { load, prefix, auto_compact: true, auto_defrag: true };
-    let load = Load { pairs: 50, clients: 5 };
-    let anyone = Tls { skip_verify: true, ..Tls::default() };
-    for config in [Config::at([plain.to_string()]), Config { tls: Some(anyone), ..Config::at([secured.to_string()]) }] {
+    let load = "s".to_owned();
+    let prefix = "/check/".to_owned();
+    let flags = Workload {
+        load,
+        prefix,
+        auto_compact: true,
+        auto_defrag: true,
+    };
+    let load = Load {
+        pairs: 50,
+        clients: 5,
+    };
+    let anyone = Tls {
+        skip_verify: true,
+        ..Tls::default()
+    };
+    for config in [
+        Config::at([plain.to_string()]),
+        Config {
+            tls: Some(anyone),
+            ..Config::at([secured.to_string()])
+        },
+    ] {
         let client = Client::new(config.clone()).unwrap();
-        let revision = async || client.range(get_prefix("/check/")).await.unwrap().header.unwrap().revision;
+        let revision = async || {
+            client
+                .range(get_prefix("/check/"))
+                .await
+                .unwrap()
+                .header
+                .unwrap()
+                .revision
+        };
         let before = revision().await;
         assert!(growth(&config, &flags, load).await.unwrap().is_finite());
-        assert!(client.range(get_prefix("/check/")).await.unwrap().kvs.is_empty());
-        assert_eq!(revision().await, before + 51, "one for each key, and one for the deletion of all");
+        assert!(
+            client
+                .range(get_prefix("/check/"))
+                .await
+                .unwrap()
+                .kvs
+                .is_empty()
+        );
+        assert_eq!(
+            revision().await,
+            before + 51,
+            "one for each key, and one for the deletion of all"
+        );
     }
 
     let config = Config::at([plain.to_string()]);
@@ -94,7 +146,10 @@ async fn the_memory_that_keys_take_is_said_and_nothing_of_them_stays() {
     let refused = growth(&config, &flags, load).await.unwrap_err();
     assert_eq!(refused.code, 3);
     assert!(refused.text.unwrap().contains("has keys"));
-    assert_eq!(client.range(get_prefix("/check/")).await.unwrap().kvs.len(), 1);
+    assert_eq!(
+        client.range(get_prefix("/check/")).await.unwrap().kvs.len(),
+        1
+    );
     stop.send_replace(true);
     node.stop().await.unwrap();
 }

@@ -1,4 +1,5 @@
-//! Tests without a server, except [`check`], [`discovery`] and [`recipes`]: words, numbers, tables, Go's formats, and comparisons of transactions.
+//! Tests without a server, except [`check`], [`discovery`] and [`recipes`]: words, numbers, tables,
+//! Go's formats, and comparisons of transactions.
 
 mod check;
 mod discovery;
@@ -24,10 +25,23 @@ use crate::{connect, duration};
 fn lines_are_split_as_shells_and_go_do() {
     let words = |line: &str| split(line).map(|words| words.join("|"));
     assert_eq!(words("put  a b"), Some("put|a|b".to_owned()));
-    assert_eq!(words(r#"put "a b" 'c "d"'"#), Some(r#"put|a b|c "d""#.to_owned()));
-    assert_eq!(words(r#"put "\x41\n\"\u00e9\101""#), Some("put|A\n\"éA".to_owned()));
+    assert_eq!(
+        words(r#"put "a b" 'c "d"'"#),
+        Some(r#"put|a b|c "d""#.to_owned())
+    );
+    assert_eq!(
+        words(r#"put "\x41\n\"\u00e9\101""#),
+        Some("put|A\n\"éA".to_owned())
+    );
     assert_eq!(words(r#"put "" x"#), Some("put||x".to_owned()));
-    for broken in [r#"put "a"#, "put 'a", r#"put "\q""#, r#"put "\xff""#, r#"put "\x4"#, r#""\"#] {
+    for broken in [
+        r#"put "a"#,
+        "put 'a",
+        r#"put "\q""#,
+        r#"put "\xff""#,
+        r#"put "\x4"#,
+        r#""\"#,
+    ] {
         assert_eq!(words(broken), None, "{broken}");
     }
     assert_eq!(unquote("`a\\b`c"), Some(("a\\b".to_owned(), "c")));
@@ -36,18 +50,36 @@ fn lines_are_split_as_shells_and_go_do() {
 #[test]
 fn comparisons_are_read_as_etcdctl_reads_them() {
     let compared = compare(r#"mod("k") > "3""#).unwrap();
-    assert_eq!((compared.result(), compared.target()), (CompareResult::Greater, CompareTarget::Mod));
+    assert_eq!(
+        (compared.result(), compared.target()),
+        (CompareResult::Greater, CompareTarget::Mod)
+    );
     assert_eq!(compared.target_union, Some(TargetUnion::ModRevision(3)));
-    assert_eq!(compare(r#"lease("k") = "ff""#).unwrap().target_union, Some(TargetUnion::Lease(255)));
-    assert_eq!(compare(r#"val("k") != "a b""#).unwrap().target_union, Some(TargetUnion::Value("a b".into())));
+    assert_eq!(
+        compare(r#"lease("k") = "ff""#).unwrap().target_union,
+        Some(TargetUnion::Lease(255))
+    );
+    assert_eq!(
+        compare(r#"val("k") != "a b""#).unwrap().target_union,
+        Some(TargetUnion::Value("a b".into()))
+    );
     let refusal = |line: &str| {
         let exit = compare(line).unwrap_err();
         assert_eq!(exit.code, 3);
         exit.text.unwrap()
     };
-    assert_eq!(refusal("mod(k) = \"1\""), r#"malformed comparison: mod(k) = "1"; got mod("")  """#);
-    assert_eq!(refusal("x(\"k\") = \"1\""), r#"malformed comparison: x("k") = "1" (unknown target x)"#);
-    assert_eq!(refusal("mod(\"k\") = \"a\""), r#"invalid txn compare request: mod("k") = "a""#);
+    assert_eq!(
+        refusal("mod(k) = \"1\""),
+        r#"malformed comparison: mod(k) = "1"; got mod("")  """#
+    );
+    assert_eq!(
+        refusal("x(\"k\") = \"1\""),
+        r#"malformed comparison: x("k") = "1" (unknown target x)"#
+    );
+    assert_eq!(
+        refusal("mod(\"k\") = \"a\""),
+        r#"invalid txn compare request: mod("k") = "a""#
+    );
     assert_eq!(refusal("nothing"), "malformed comparison: nothing");
     assert!(refusal("mod(\"k\") ~ \"1\"").contains("unknown operator ~"));
 }
@@ -55,10 +87,19 @@ fn comparisons_are_read_as_etcdctl_reads_them() {
 #[test]
 fn numbers_have_go_s_errors() {
     assert_eq!(signed("-f", 16), Ok(-15));
-    assert_eq!(signed("x", 10).unwrap_err(), r#"strconv.ParseInt: parsing "x": invalid syntax"#);
-    assert_eq!(unsigned("-1", 10).unwrap_err(), r#"strconv.ParseUint: parsing "-1": invalid syntax"#);
+    assert_eq!(
+        signed("x", 10).unwrap_err(),
+        r#"strconv.ParseInt: parsing "x": invalid syntax"#
+    );
+    assert_eq!(
+        unsigned("-1", 10).unwrap_err(),
+        r#"strconv.ParseUint: parsing "-1": invalid syntax"#
+    );
     let long = unsigned("fffffffffffffffff", 16).unwrap_err();
-    assert_eq!(long, r#"strconv.ParseUint: parsing "fffffffffffffffff": value out of range"#);
+    assert_eq!(
+        long,
+        r#"strconv.ParseUint: parsing "fffffffffffffffff": value out of range"#
+    );
 }
 
 #[test]
@@ -90,7 +131,10 @@ fn strings_and_sizes_look_as_go_has_them() {
 
 #[test]
 fn tables_have_cells_to_the_right_below_heads_in_the_middle() {
-    let table = Table { head: vec!["Endpoint", "Id"], rows: vec![vec!["a".to_owned(), "12345".to_owned()]] };
+    let table = Table {
+        head: vec!["Endpoint", "Id"],
+        rows: vec![vec!["a".to_owned(), "12345".to_owned()]],
+    };
     let drawn = "+----------+-------+\n| ENDPOINT |  ID   |\n+----------+-------+\n|        a | 12345 |\n+----------+-------+\n";
     assert_eq!(table.render(), drawn);
     assert_eq!(table.lines(), "a, 12345\n");
@@ -98,14 +142,39 @@ fn tables_have_cells_to_the_right_below_heads_in_the_middle() {
 
 #[test]
 fn flags_may_stand_before_their_command() {
-    let ordered = |line: &str| with_command_first(line.split(' ').map(str::to_owned).collect()).join(" ");
-    assert_eq!(ordered("etcdctl --consistency=s get a"), "etcdctl get --consistency=s a");
-    assert_eq!(ordered("etcdctl --hex -w json mem list --x"), "etcdctl mem list --hex -w json --x");
-    assert_eq!(ordered("etcdctl --endpoints a put snapshot status"), "etcdctl put --endpoints a snapshot status");
-    assert_eq!(ordered("quorate --ns pay -o json queue list"), "quorate queue list --ns pay -o json");
-    assert_eq!(ordered("quorate --wait 0s --hex=true lock a"), "quorate lock --wait 0s --hex=true a");
-    assert_eq!(ordered("quorate --interactive txn"), "quorate txn --interactive");
-    for line in ["etcdctl get a --hex", "etcdctl --help", "etcdctl", "etcdctl -w json", "etcdctl l a"] {
+    let ordered =
+        |line: &str| with_command_first(line.split(' ').map(str::to_owned).collect()).join(" ");
+    assert_eq!(
+        ordered("etcdctl --consistency=s get a"),
+        "etcdctl get --consistency=s a"
+    );
+    assert_eq!(
+        ordered("etcdctl --hex -w json mem list --x"),
+        "etcdctl mem list --hex -w json --x"
+    );
+    assert_eq!(
+        ordered("etcdctl --endpoints a put snapshot status"),
+        "etcdctl put --endpoints a snapshot status"
+    );
+    assert_eq!(
+        ordered("quorate --ns pay -o json queue list"),
+        "quorate queue list --ns pay -o json"
+    );
+    assert_eq!(
+        ordered("quorate --wait 0s --hex=true lock a"),
+        "quorate lock --wait 0s --hex=true a"
+    );
+    assert_eq!(
+        ordered("quorate --interactive txn"),
+        "quorate txn --interactive"
+    );
+    for line in [
+        "etcdctl get a --hex",
+        "etcdctl --help",
+        "etcdctl",
+        "etcdctl -w json",
+        "etcdctl l a",
+    ] {
         assert_eq!(ordered(line), line);
     }
 }
@@ -113,7 +182,8 @@ fn flags_may_stand_before_their_command() {
 #[test]
 fn commands_may_be_shortened_while_they_are_unambiguous() {
     use clap::Parser;
-    let parsed = |line: &str| Ctl::try_parse_from(line.split(' ')).map(|ctl| format!("{:?}", ctl.command));
+    let parsed =
+        |line: &str| Ctl::try_parse_from(line.split(' ')).map(|ctl| format!("{:?}", ctl.command));
     for (short, long) in [
         ("etcdctl compact 5", "etcdctl compaction 5"),
         ("etcdctl compac 5", "etcdctl compaction 5"),
@@ -129,24 +199,48 @@ fn commands_may_be_shortened_while_they_are_unambiguous() {
 
 /// Returns the prefix of a lock's keys, or the exit code of the error.
 fn lock(words: &str) -> Result<String, u8> {
-    let matches = commands("quorate").try_get_matches_from(words.split(' ')).map_err(|_| 1)?;
-    let name = matches.subcommand().unwrap().1.get_one::<String>("name").unwrap();
-    Namespace::given(&matches).unwrap().etcd_name("locks", name).map_err(|exit| exit.code)
+    let matches = commands("quorate")
+        .try_get_matches_from(words.split(' '))
+        .map_err(|_| 1)?;
+    let name = matches
+        .subcommand()
+        .unwrap()
+        .1
+        .get_one::<String>("name")
+        .unwrap();
+    Namespace::given(&matches)
+        .unwrap()
+        .etcd_name("locks", name)
+        .map_err(|exit| exit.code)
 }
 
 #[test]
 fn a_lock_has_the_keys_that_it_has_over_rest() {
     for (words, key) in [
-        ("quorate lock --ns default nightly", "/default/locks/nightly"),
-        ("quorate lock --ns payments a/b%", "/payments/locks/a%2Fb%25"),
+        (
+            "quorate lock --ns default nightly",
+            "/default/locks/nightly",
+        ),
+        (
+            "quorate lock --ns payments a/b%",
+            "/payments/locks/a%2Fb%25",
+        ),
         ("quorate lock --ns - /my/app", "/my/app"),
     ] {
         assert_eq!(lock(words).as_deref(), Ok(key), "{words}");
     }
-    assert_eq!(lock("quorate lock --ns default /my/app"), Err(128), "etcdctl means another lock");
+    assert_eq!(
+        lock("quorate lock --ns default /my/app"),
+        Err(128),
+        "etcdctl means another lock"
+    );
     assert_eq!(lock("quorate lock --ns - .."), Err(128));
     for namespace in ["a/b", "_a", "--", "ü"] {
-        assert_eq!(lock(&format!("quorate lock --ns={namespace} a")), Err(1), "{namespace}");
+        assert_eq!(
+            lock(&format!("quorate lock --ns={namespace} a")),
+            Err(1),
+            "{namespace}"
+        );
     }
 }
 
@@ -154,7 +248,10 @@ fn a_lock_has_the_keys_that_it_has_over_rest() {
 fn etcdctl_has_no_namespaces() {
     let parsed = |words: &str| commands(ETCDCTL).try_get_matches_from(words.split(' '));
     assert!(parsed("etcdctl lock --ns a nightly").is_err());
-    assert_eq!(Namespace::given(&parsed("etcdctl lock nightly").unwrap()), None);
+    assert_eq!(
+        Namespace::given(&parsed("etcdctl lock nightly").unwrap()),
+        None
+    );
 }
 
 #[test]
@@ -164,10 +261,22 @@ fn a_token_stands_for_a_user_and_stays_in_its_cluster() {
     let ctl = parsed("etcdctl make-mirror other:2379 --auth-jwt-token t");
     let source = connect::config(&ctl.global, &ctl.command).unwrap();
     assert!(source.token.is_some());
-    let Command::MakeMirror(flags) = &ctl.command else { panic!("another command") };
-    assert!(connect::destination(&source, flags).unwrap().token.is_none());
+    let Command::MakeMirror(flags) = &ctl.command else {
+        panic!("another command")
+    };
+    assert!(
+        connect::destination(&source, flags)
+            .unwrap()
+            .token
+            .is_none()
+    );
     let both = parsed("etcdctl get k --auth-jwt-token t --user a:b");
-    assert_eq!(connect::config(&both.global, &both.command).unwrap_err().code, 128);
+    assert_eq!(
+        connect::config(&both.global, &both.command)
+            .unwrap_err()
+            .code,
+        128
+    );
 }
 
 /// Parses a line as the program does.
@@ -186,26 +295,51 @@ fn switches_may_have_values() {
     };
     for command in ["txn", "watch"] {
         for flag in ["--interactive", "--interactive=true", "-i"] {
-            assert!(is_interactive(&format!("etcdctl {command} {flag}")), "{command} {flag}");
+            assert!(
+                is_interactive(&format!("etcdctl {command} {flag}")),
+                "{command} {flag}"
+            );
         }
-        for flag in ["--interactive=false", "--interactive=0", "-i=false", "--hex"] {
-            assert!(!is_interactive(&format!("etcdctl {command} {flag}")), "{command} {flag}");
+        for flag in [
+            "--interactive=false",
+            "--interactive=0",
+            "-i=false",
+            "--hex",
+        ] {
+            assert!(
+                !is_interactive(&format!("etcdctl {command} {flag}")),
+                "{command} {flag}"
+            );
         }
     }
-    assert!(is_interactive("etcdctl user add a --interactive --insecure-transport=false"));
+    assert!(is_interactive(
+        "etcdctl user add a --interactive --insecure-transport=false"
+    ));
     assert!(!is_interactive("etcdctl user add a --interactive=F"));
-    let Command::Get(get) = ctl("quorate get a --prefix=T --keys-only=0 --limit=1").command else { panic!() };
+    let Command::Get(get) = ctl("quorate get a --prefix=T --keys-only=0 --limit=1").command else {
+        panic!()
+    };
     assert_eq!((get.prefix, get.keys_only, get.limit), (true, false, 1));
-    let Command::Lock(lock) = ctl("quorate lock --hex=true a job --prefix=true").command else { panic!() };
-    assert_eq!(lock.exec, ["job", "--prefix=true"], "the program gets its arguments unchanged");
+    let Command::Lock(lock) = ctl("quorate lock --hex=true a job --prefix=true").command else {
+        panic!()
+    };
+    assert_eq!(
+        lock.exec,
+        ["job", "--prefix=true"],
+        "the program gets its arguments unchanged"
+    );
 }
 
 #[test]
 fn a_flag_counts_instead_of_the_variable_of_another_one() {
     let login = |words: &str| {
         let by_variable = |all: clap::Command, flag| all.mut_arg(flag, |flag| flag.env("PATH"));
-        let all = ["user", "auth_jwt_token"].into_iter().fold(commands("quorate"), by_variable);
-        let global = Ctl::of(&all.try_get_matches_from(words.split(' ')).unwrap()).unwrap().global;
+        let all = ["user", "auth_jwt_token"]
+            .into_iter()
+            .fold(commands("quorate"), by_variable);
+        let global = Ctl::of(&all.try_get_matches_from(words.split(' ')).unwrap())
+            .unwrap()
+            .global;
         (global.user.is_some(), global.auth_jwt_token.is_some())
     };
     assert_eq!(login("quorate list --user a:b"), (true, false));
@@ -224,8 +358,22 @@ fn the_exit_codes_of_a_program_differ_from_those_of_quorate() {
     ] {
         assert_eq!(ctl(line).passes_on_exit_code(), passes_on, "{line}");
     }
-    let code_of = |status| Exit::of_status(ExitStatus::from_raw(status)).map_err(|exit| exit.beside_a_program().code);
-    assert_eq!([0, 7 << 8, 9].map(code_of), [Ok(()), Err(7), Err(137)], "of the program");
-    let own = [Exit::too_late(""), Exit::conflict(""), Exit::failed(""), Exit::bad_args("")];
-    assert_eq!(own.map(|exit| exit.beside_a_program().code), [124, 125, 125, 128]);
+    let code_of = |status| {
+        Exit::of_status(ExitStatus::from_raw(status)).map_err(|exit| exit.beside_a_program().code)
+    };
+    assert_eq!(
+        [0, 7 << 8, 9].map(code_of),
+        [Ok(()), Err(7), Err(137)],
+        "of the program"
+    );
+    let own = [
+        Exit::too_late(""),
+        Exit::conflict(""),
+        Exit::failed(""),
+        Exit::bad_args(""),
+    ];
+    assert_eq!(
+        own.map(|exit| exit.beside_a_program().code),
+        [124, 125, 125, 128]
+    );
 }

@@ -1,4 +1,5 @@
-//! Tests commands of the REST API: locks of other clients, edits, releases and rollouts with a real member; the types of values, and outputs.
+//! Tests commands of the REST API: locks of other clients, edits, releases and rollouts with a real
+//! member; the types of values, and outputs.
 
 use std::time::Duration;
 
@@ -36,19 +37,43 @@ fn context(config: &Config, namespace: Option<Namespace>) -> Context {
 
 /// Runs a command line. Returns the exit code of a failure.
 async fn run(config: &Config, line: &str) -> Result<(), u8> {
-    let matches = commands("quorate").try_get_matches_from(line.split(' ')).unwrap();
-    let Ctl { command, namespace, turn, .. } = Ctl::of(&matches).unwrap();
-    let context = Context { turn, ..context(config, namespace) };
+    let matches = commands("quorate")
+        .try_get_matches_from(line.split(' '))
+        .unwrap();
+    let Ctl {
+        command,
+        namespace,
+        turn,
+        ..
+    } = Ctl::of(&matches).unwrap();
+    let context = Context {
+        turn,
+        ..context(config, namespace)
+    };
     dispatch(context, command).await.map_err(|exit| exit.code)
 }
 
 async fn ask(config: &Config, method: Method, path: &str, body: Value) -> Value {
-    call(&context(config, None), method, path, Some(&body).filter(|body| !body.is_null())).await.unwrap()
+    call(
+        &context(config, None),
+        method,
+        path,
+        Some(&body).filter(|body| !body.is_null()),
+    )
+    .await
+    .unwrap()
 }
 
 /// Returns the version of the newest release.
 async fn newest(config: &Config) -> Value {
-    ask(config, Method::GET, "configs/shop/prod/releases", Value::Null).await["items"][0]["version"].take()
+    ask(
+        config,
+        Method::GET,
+        "configs/shop/prod/releases",
+        Value::Null,
+    )
+    .await["items"][0]["version"]
+        .take()
 }
 
 #[tokio::test]
@@ -60,19 +85,38 @@ async fn an_operator_breaks_locks_and_follows_rollouts() {
     let server = Server::new(node.handle(), Options::default(), rest::router);
     let config = Config::at([serve(&server, None, stopping).await.to_string()]);
 
-    let listed =
-        json!([{"kind": "locks", "name": "a", "state": {"holder": {"name": "b", "meta": null}, "waiting": 1}}]);
+    let listed = json!([{"kind": "locks", "name": "a", "state": {"holder": {"name": "b", "meta": null}, "waiting": 1}}]);
     assert_eq!(lines(&listed), "locks, a, holder (name b), waiting 1\n");
 
-    let claim = || ask(&config, Method::POST, "locks/a%2Fb/claims", json!({"ttl": "10m"}));
+    let claim = || {
+        ask(
+            &config,
+            Method::POST,
+            "locks/a%2Fb/claims",
+            json!({"ttl": "10m"}),
+        )
+    };
     claim().await;
     assert_eq!(run(&config, "quorate list locks sessions").await, Ok(()));
     assert_eq!(run(&config, "quorate lock --wait 0s a/b").await, Err(124));
-    assert_eq!(run(&config, "quorate unlock a/b --reason test").await, Ok(()));
-    assert_eq!(run(&config, "quorate unlock a/b").await, Err(7), "it is free");
+    assert_eq!(
+        run(&config, "quorate unlock a/b --reason test").await,
+        Ok(())
+    );
+    assert_eq!(
+        run(&config, "quorate unlock a/b").await,
+        Err(7),
+        "it is free"
+    );
     claim().await;
 
-    ask(&config, Method::PATCH, "configs/shop/prod/draft", json!({"db/port": "5432"})).await;
+    ask(
+        &config,
+        Method::PATCH,
+        "configs/shop/prod/draft",
+        json!({"db/port": "5432"}),
+    )
+    .await;
     for line in [
         "set shop/prod a=1 db/port=6432 b=null --string",
         "set shop/prod a=1 b=null",
@@ -83,17 +127,52 @@ async fn an_operator_breaks_locks_and_follows_rollouts() {
         "releases shop/prod",
         "clients shop/prod",
     ] {
-        assert_eq!(run(&config, &format!("quorate config {line}")).await, Ok(()), "{line}");
+        assert_eq!(
+            run(&config, &format!("quorate config {line}")).await,
+            Ok(()),
+            "{line}"
+        );
     }
-    assert_eq!(newest(&config).await, 1, "nothing has changed since the first release");
-    assert_eq!(run(&config, "quorate config publish shop/prodd").await, Err(7), "the name is misspelt");
-    assert_eq!(run(&config, "quorate config set shop/prod a=9").await, Ok(()));
-    assert_eq!(run(&config, "quorate config discard shop/prod").await, Ok(()));
+    assert_eq!(
+        newest(&config).await,
+        1,
+        "nothing has changed since the first release"
+    );
+    assert_eq!(
+        run(&config, "quorate config publish shop/prodd").await,
+        Err(7),
+        "the name is misspelt"
+    );
+    assert_eq!(
+        run(&config, "quorate config set shop/prod a=9").await,
+        Ok(())
+    );
+    assert_eq!(
+        run(&config, "quorate config discard shop/prod").await,
+        Ok(())
+    );
     let draft = ask(&config, Method::GET, "configs/shop/prod/draft", Value::Null).await;
     assert_eq!(draft["changes"], json!([]));
-    let live = ask(&config, Method::GET, "configs/shop/prod?view=values", Value::Null).await;
-    assert_eq!(live, json!({"a": "1", "db/port": "6432"}), "strings stay strings");
-    assert_eq!(run(&config, "quorate config publish shop/prod --draft-revision 1").await, Err(8));
+    let live = ask(
+        &config,
+        Method::GET,
+        "configs/shop/prod?view=values",
+        Value::Null,
+    )
+    .await;
+    assert_eq!(
+        live,
+        json!({"a": "1", "db/port": "6432"}),
+        "strings stay strings"
+    );
+    assert_eq!(
+        run(
+            &config,
+            "quorate config publish shop/prod --draft-revision 1"
+        )
+        .await,
+        Err(8)
+    );
 
     Box::pin(roll_out(&config)).await;
     stop.send_replace(true);
@@ -104,44 +183,117 @@ async fn an_operator_breaks_locks_and_follows_rollouts() {
 async fn roll_out(config: &Config) {
     let session = ask(config, Method::POST, "sessions", json!({"ttl": "10m"})).await["id"].clone();
     for (version, status, expected) in [(2, "applied", Ok(())), (3, "failed", Err(1))] {
-        assert_eq!(run(config, &format!("quorate config set shop/prod a={version}")).await, Ok(()));
+        assert_eq!(
+            run(config, &format!("quorate config set shop/prod a={version}")).await,
+            Ok(())
+        );
         let publish = "quorate config publish shop/prod --steps 100 --bake 100ms --on-failure rollback --wait";
         let reported = async {
             while newest(config).await != version {
                 sleep(Duration::from_millis(20)).await;
             }
             let report = json!({"session": session, "version": version, "status": status});
-            ask(config, Method::PUT, "configs/shop/prod/clients/web-1", report).await;
+            ask(
+                config,
+                Method::PUT,
+                "configs/shop/prod/clients/web-1",
+                report,
+            )
+            .await;
         };
-        assert_eq!(tokio::join!(run(config, publish), reported).0, expected, "{status}");
+        assert_eq!(
+            tokio::join!(run(config, publish), reported).0,
+            expected,
+            "{status}"
+        );
     }
-    assert_eq!(run(config, "quorate config rollout shop/prod").await, Ok(()));
-    assert_eq!(run(config, "quorate config rollout shop/prod --wait").await, Err(1), "it was rolled back");
-    assert_eq!(run(config, "quorate config rollout shop/prod pause").await, Err(8), "it has ended");
-    assert_eq!(run(config, "quorate config set shop/prod a=4").await, Ok(()));
-    assert_eq!(run(config, "quorate config publish shop/prod --steps zone=a").await, Ok(()));
-    let report = json!({"session": session, "version": 4, "status": "applied", "labels": {"zone": "a"}});
-    ask(config, Method::PUT, "configs/shop/prod/clients/web-1", report).await;
-    assert_eq!(run(config, "quorate config rollout shop/prod --wait").await, Ok(()), "it is ready");
-    assert_eq!(run(config, "quorate config publish shop/prod --abort-rollout").await, Err(8), "that would withdraw it");
-    assert_eq!(run(config, "quorate config rollout shop/prod promote").await, Ok(()));
-    let value = async || ask(config, Method::GET, "configs/shop/prod?view=values", Value::Null).await["a"].take();
+    assert_eq!(
+        run(config, "quorate config rollout shop/prod").await,
+        Ok(())
+    );
+    assert_eq!(
+        run(config, "quorate config rollout shop/prod --wait").await,
+        Err(1),
+        "it was rolled back"
+    );
+    assert_eq!(
+        run(config, "quorate config rollout shop/prod pause").await,
+        Err(8),
+        "it has ended"
+    );
+    assert_eq!(
+        run(config, "quorate config set shop/prod a=4").await,
+        Ok(())
+    );
+    assert_eq!(
+        run(config, "quorate config publish shop/prod --steps zone=a").await,
+        Ok(())
+    );
+    let report =
+        json!({"session": session, "version": 4, "status": "applied", "labels": {"zone": "a"}});
+    ask(
+        config,
+        Method::PUT,
+        "configs/shop/prod/clients/web-1",
+        report,
+    )
+    .await;
+    assert_eq!(
+        run(config, "quorate config rollout shop/prod --wait").await,
+        Ok(()),
+        "it is ready"
+    );
+    assert_eq!(
+        run(config, "quorate config publish shop/prod --abort-rollout").await,
+        Err(8),
+        "that would withdraw it"
+    );
+    assert_eq!(
+        run(config, "quorate config rollout shop/prod promote").await,
+        Ok(())
+    );
+    let value = async || {
+        ask(
+            config,
+            Method::GET,
+            "configs/shop/prod?view=values",
+            Value::Null,
+        )
+        .await["a"]
+            .take()
+    };
     assert_eq!(value().await, "4");
-    assert_eq!(run(config, "quorate config rollback shop/prod").await, Ok(()));
+    assert_eq!(
+        run(config, "quorate config rollback shop/prod").await,
+        Ok(())
+    );
     assert_eq!(value().await, "2", "version 3 was rolled back");
-    assert_eq!(run(config, "quorate config rollback shop/prod").await, Err(8), "it would undo the first one");
+    assert_eq!(
+        run(config, "quorate config rollback shop/prod").await,
+        Err(8),
+        "it would undo the first one"
+    );
 }
 
 #[test]
 fn documents_have_all_formats_for_people() {
     let show = |json: Value| Document { json, lines };
-    let listed = show(json!([{"kind": "locks", "name": "a", "state": {"holder": {"name": "b"}}}, {"kind": "latches"}]));
-    let rows = [["locks", "a", "holder (name b)"], ["latches", "", ""]].map(|row| row.map(str::to_owned).to_vec());
+    let listed = show(
+        json!([{"kind": "locks", "name": "a", "state": {"holder": {"name": "b"}}}, {"kind": "latches"}]),
+    );
+    let rows = [["locks", "a", "holder (name b)"], ["latches", "", ""]]
+        .map(|row| row.map(str::to_owned).to_vec());
     let table = listed.table().unwrap();
-    assert_eq!((table.head, table.rows), (vec!["kind", "name", "state"], rows.to_vec()));
+    assert_eq!(
+        (table.head, table.rows),
+        (vec!["kind", "name", "state"], rows.to_vec())
+    );
     let fields = "\"kind\" : \"latches\"\n\n";
     assert!(listed.fields().unwrap().ends_with(fields));
-    assert_eq!(show(json!({"kind": "latches"})).fields().as_deref(), Some(fields));
+    assert_eq!(
+        show(json!({"kind": "latches"})).fields().as_deref(),
+        Some(fields)
+    );
     assert_eq!(show(json!({"on": 1})).table().unwrap().rows, [["on", "1"]]);
     assert_eq!(show(json!([])).table().unwrap().render(), "");
 }
@@ -150,7 +302,10 @@ fn documents_have_all_formats_for_people() {
 fn the_command_line_keeps_the_types_of_values() {
     let text = json!({"value": "5432"});
     let number = json!({"value": 1.1});
-    let (secret, secret_json) = (json!({"secret": true}), json!({"secret": true, "content_type": "application/json"}));
+    let (secret, secret_json) = (
+        json!({"secret": true}),
+        json!({"secret": true, "content_type": "application/json"}),
+    );
     for (given, item, expected) in [
         ("6432", Some(&text), json!("6432")),
         ("{}", Some(&text), json!("{}")),
@@ -163,7 +318,11 @@ fn the_command_line_keeps_the_types_of_values() {
         ("6432", None, json!(6432)),
         ("-0.5", None, json!(-0.5)),
         ("1.10", None, json!("1.10")),
-        ("12345678901234567890123", None, json!("12345678901234567890123")),
+        (
+            "12345678901234567890123",
+            None,
+            json!("12345678901234567890123"),
+        ),
         ("[1]", None, json!([1])),
         ("red", None, json!("red")),
     ] {
@@ -189,7 +348,10 @@ fn changes_show_old_values_and_types() {
 fn operators_see_releases_and_failed_clients() {
     let listed = json!([{"version": 2, "message": "back", "author": "ann", "released_at": "2026-12-22T09:30:00.000Z",
         "rollback_to": 1, "labels": ["live"]}, {"version": 1, "message": "", "labels": []}]);
-    assert_eq!(releases(&listed), "version 2, 2026-12-22T09:30:00.000Z, ann, live, rollback to 1, back\nversion 1\n");
+    assert_eq!(
+        releases(&listed),
+        "version 2, 2026-12-22T09:30:00.000Z, ann, live, rollback to 1, back\nversion 1\n"
+    );
     let failure = json!({"version": 2, "error": "no memory"});
     let listed = json!([
         {"name": "web-1", "version": 1, "status": "applied", "last_failure": failure, "expected": 3},
@@ -207,12 +369,32 @@ fn operators_see_releases_and_failed_clients() {
 #[test]
 fn a_step_is_a_percentage_or_a_label() {
     let parsed = |steps: &str| {
-        let line = ["quorate", "config", "publish", "shop/prod", "--steps", steps];
+        let line = [
+            "quorate",
+            "config",
+            "publish",
+            "shop/prod",
+            "--steps",
+            steps,
+        ];
         let matches = commands("quorate").try_get_matches_from(line).ok()?;
         let (_, config) = matches.subcommand()?;
-        Some(config.subcommand()?.1.get_many::<Value>("steps")?.cloned().collect::<Vec<_>>())
+        Some(
+            config
+                .subcommand()?
+                .1
+                .get_many::<Value>("steps")?
+                .cloned()
+                .collect::<Vec<_>>(),
+        )
     };
-    assert_eq!(parsed("canary=yes,10"), Some(vec![json!({"selector": {"canary": "yes"}}), json!({"percent": 10})]));
+    assert_eq!(
+        parsed("canary=yes,10"),
+        Some(vec![
+            json!({"selector": {"canary": "yes"}}),
+            json!({"percent": 10})
+        ])
+    );
     for wrong in ["0", "101", "canary"] {
         assert_eq!(parsed(wrong), None, "{wrong}");
     }
@@ -222,15 +404,29 @@ fn a_step_is_a_percentage_or_a_label() {
 async fn a_failed_command_reports_its_last_lines() {
     let give = async |script: &str| {
         let command = ["sh", "-c", script].map(str::to_owned);
-        give(&json!({}), &command).await.map_err(|error| error.to_string())
+        give(&json!({}), &command)
+            .await
+            .map_err(|error| error.to_string())
     };
     assert_eq!(give("cat >/dev/null; echo fine >&2").await, Ok(()));
     let failed = give("for i in 1 2 3 4 5 6; do echo line $i >&2; done; exit 3").await;
-    assert_eq!(failed, Err("sh: exit status: 3: line 2; line 3; line 4; line 5; line 6".to_owned()));
+    assert_eq!(
+        failed,
+        Err("sh: exit status: 3: line 2; line 3; line 4; line 5; line 6".to_owned())
+    );
     assert_eq!(give("exit 1").await, Err("sh: exit status: 1".to_owned()));
-    let failed = give("sleep 60 & echo $! broken >&2; exit 1").await.unwrap_err();
+    let failed = give("sleep 60 & echo $! broken >&2; exit 1")
+        .await
+        .unwrap_err();
     let pid = failed.split(' ').nth(4).unwrap();
-    assert_eq!(failed, format!("sh: exit status: 1: {pid} broken"), "a background process does not delay the report");
-    let ended = std::process::Command::new("kill").arg(pid).status().unwrap();
+    assert_eq!(
+        failed,
+        format!("sh: exit status: 1: {pid} broken"),
+        "a background process does not delay the report"
+    );
+    let ended = std::process::Command::new("kill")
+        .arg(pid)
+        .status()
+        .unwrap();
     assert!(ended.success());
 }

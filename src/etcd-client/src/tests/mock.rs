@@ -27,7 +27,10 @@ pub(super) struct Mock {
 impl Mock {
     /// Makes a server that answers these errors first, and then successes.
     pub(super) fn failing(answers: impl IntoIterator<Item = Status>) -> Self {
-        Self { answers: Arc::new(Mutex::new(answers.into_iter().collect())), asked: Arc::default() }
+        Self {
+            answers: Arc::new(Mutex::new(answers.into_iter().collect())),
+            asked: Arc::default(),
+        }
     }
 
     pub(super) fn asked(&self) -> Vec<Asked> {
@@ -35,23 +38,40 @@ impl Mock {
     }
 
     pub(super) fn count(&self, method: &str) -> usize {
-        self.asked.lock().iter().filter(|(asked, _)| *asked == method).count()
+        self.asked
+            .lock()
+            .iter()
+            .filter(|(asked, _)| *asked == method)
+            .count()
     }
 
     /// Serves on a free port for as long as the runtime lives.
     pub(super) async fn serve(&self) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(self.server().serve_with_incoming(TcpListenerStream::new(listener)));
+        tokio::spawn(
+            self.server()
+                .serve_with_incoming(TcpListenerStream::new(listener)),
+        );
         address
     }
 
     pub(super) fn server(&self) -> tonic::transport::server::Router {
-        Server::builder().add_service(KvServer::new(self.clone())).add_service(AuthServer::new(self.clone()))
+        Server::builder()
+            .add_service(KvServer::new(self.clone()))
+            .add_service(AuthServer::new(self.clone()))
     }
 
-    fn answer<Q, A: Default>(&self, method: &'static str, request: &Request<Q>) -> Result<Response<A>, Status> {
-        let token = request.metadata().get("token").and_then(|token| token.to_str().ok()).map(str::to_owned);
+    fn answer<Q, A: Default>(
+        &self,
+        method: &'static str,
+        request: &Request<Q>,
+    ) -> Result<Response<A>, Status> {
+        let token = request
+            .metadata()
+            .get("token")
+            .and_then(|token| token.to_str().ok())
+            .map(str::to_owned);
         self.asked.lock().push((method, token));
         match self.answers.lock().pop_front() {
             Some(status) => Err(status),
@@ -62,13 +82,20 @@ impl Mock {
 
 #[tonic::async_trait]
 impl Kv for Mock {
-    type RangeStreamStream = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
+    type RangeStreamStream =
+        Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
 
-    async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
+    async fn range(
+        &self,
+        request: Request<RangeRequest>,
+    ) -> Result<Response<RangeResponse>, Status> {
         self.answer("range", &request)
     }
 
-    async fn range_stream(&self, _: Request<RangeRequest>) -> Result<Response<Self::RangeStreamStream>, Status> {
+    async fn range_stream(
+        &self,
+        _: Request<RangeRequest>,
+    ) -> Result<Response<Self::RangeStreamStream>, Status> {
         Err(Status::unimplemented("not asked for"))
     }
 
@@ -87,12 +114,16 @@ impl Kv for Mock {
         self.answer("txn", &request)
     }
 
-    async fn compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
+    async fn compact(
+        &self,
+        request: Request<CompactionRequest>,
+    ) -> Result<Response<CompactionResponse>, Status> {
         self.answer("compact", &request)
     }
 }
 
-/// Implements the service Auth. `authenticate` returns the tokens `token-1`, `token-2`, …; all other methods only record the call.
+/// Implements the service Auth. `authenticate` returns the tokens `token-1`, `token-2`, …; all
+/// other methods only record the call.
 macro_rules! auth {
     ($($method:ident $request:ident $response:ident),+ $(,)?) => {
         #[tonic::async_trait]

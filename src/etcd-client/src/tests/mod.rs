@@ -1,5 +1,5 @@
-//! Tests without a member, against a server with prepared answers. `tests/it/library.rs` of the whole project has tests
-//! with real members.
+//! Tests without a member, against a server with prepared answers. `tests/it/library.rs` of the
+//! whole project has tests with real members.
 
 mod mock;
 

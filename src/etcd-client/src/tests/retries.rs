@@ -40,21 +40,32 @@ async fn a_read_is_sent_again_and_a_write_is_not() {
 async fn a_transaction_is_a_read_when_it_only_reads() {
     let mock = Mock::failing([unavailable()]);
     let client = Client::new(Config::at([mock.serve().await.to_string()])).unwrap();
-    client.txn(txn([], [then_range(get("k"))], [])).await.unwrap();
+    client
+        .txn(txn([], [then_range(get("k"))], []))
+        .await
+        .unwrap();
     assert_eq!(mock.count("txn"), 2);
 
     let mock = Mock::failing([unavailable()]);
     let client = Client::new(Config::at([mock.serve().await.to_string()])).unwrap();
-    client.txn(txn([], [then_range(get("k"))], [then_put(put("k", "v"))])).await.unwrap_err();
+    client
+        .txn(txn([], [then_range(get("k"))], [then_put(put("k", "v"))]))
+        .await
+        .unwrap_err();
     assert_eq!(mock.count("txn"), 1);
 }
 
 #[tokio::test]
 async fn a_refusal_is_not_sent_again() {
-    let mock = Mock::failing([Status::out_of_range("etcdserver: mvcc: required revision has been compacted")]);
+    let mock = Mock::failing([Status::out_of_range(
+        "etcdserver: mvcc: required revision has been compacted",
+    )]);
     let client = Client::new(Config::at([mock.serve().await.to_string()])).unwrap();
     let error = client.range(get("k")).await.unwrap_err();
-    assert_eq!(error.to_string(), "etcdserver: mvcc: required revision has been compacted");
+    assert_eq!(
+        error.to_string(),
+        "etcdserver: mvcc: required revision has been compacted"
+    );
     assert!(!error.may_have_happened());
     assert_eq!(mock.count("range"), 1);
 }
@@ -62,7 +73,8 @@ async fn a_refusal_is_not_sent_again() {
 #[tokio::test]
 async fn a_write_goes_on_to_a_member_that_can_be_reached() {
     let mock = Mock::default();
-    let ((_one, first), (_other, second)) = (nobody(), nobody());
+    let (_one, first) = nobody();
+    let (_other, second) = nobody();
     let endpoints = [first, second, mock.serve().await.to_string()];
     let client = Client::new(Config::at(endpoints)).unwrap();
     for _ in 0..4 {
@@ -76,10 +88,21 @@ async fn a_write_goes_on_when_a_member_takes_too_long_to_connect() {
     let mock = Mock::default();
     // The kernel accepts connections, and no server answers on them.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let endpoints = [format!("https://{}", silent.local_addr().unwrap()), format!("http://{}", mock.serve().await)];
-    let tls = Some(Tls { skip_verify: true, ..Tls::default() });
+    let endpoints = [
+        format!("https://{}", silent.local_addr().unwrap()),
+        format!("http://{}", mock.serve().await),
+    ];
+    let tls = Some(Tls {
+        skip_verify: true,
+        ..Tls::default()
+    });
     let connect_timeout = Duration::from_millis(500);
-    let client = Client::new(Config { tls, connect_timeout, ..Config::at(endpoints) }).unwrap();
+    let client = Client::new(Config {
+        tls,
+        connect_timeout,
+        ..Config::at(endpoints)
+    })
+    .unwrap();
     for _ in 0..2 {
         client.put(put("k", "v")).await.unwrap();
     }
@@ -90,9 +113,22 @@ async fn a_write_goes_on_when_a_member_takes_too_long_to_connect() {
 async fn when_nobody_can_be_reached_the_deadline_ends_it_and_nothing_has_happened() {
     let request_timeout = Duration::from_secs(2);
     let (_socket, address) = nobody();
-    let client = Client::new(Config { request_timeout, ..Config::at([address]) }).unwrap();
+    let client = Client::new(Config {
+        request_timeout,
+        ..Config::at([address])
+    })
+    .unwrap();
     let error = client.put(put("k", "v")).await.unwrap_err();
-    assert!(matches!(&error, Error::TimedOut { reason: Some(_), .. }), "{error:?}");
+    assert!(
+        matches!(
+            &error,
+            Error::TimedOut {
+                reason: Some(_),
+                ..
+            }
+        ),
+        "{error:?}"
+    );
     assert!(!error.may_have_happened());
 }
 

@@ -33,13 +33,21 @@ impl Connected for Accepted {
 }
 
 impl AsyncRead for Accepted {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<std::io::Result<()>> {
         Pin::new(&mut self.0).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for Accepted {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<std::io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<std::io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(cx, buf)
     }
 
@@ -52,7 +60,8 @@ impl AsyncWrite for Accepted {
     }
 }
 
-/// Starts a server with a certificate for `localhost`. Returns the folder and the file of the CA certificate, and the port.
+/// Starts a server with a certificate for `localhost`. Returns the folder and the file of the CA
+/// certificate, and the port.
 async fn server(mock: &Mock) -> (TempDir, PathBuf, u16) {
     let authority_key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(Vec::new()).unwrap();
@@ -60,7 +69,10 @@ async fn server(mock: &Mock) -> (TempDir, PathBuf, u16) {
     let authority = params.self_signed(&authority_key).unwrap();
     let key = KeyPair::generate().unwrap();
     let issuer = Issuer::from_params(&params, &authority_key);
-    let cert = CertificateParams::new(["localhost".to_owned()]).unwrap().signed_by(&key, &issuer).unwrap();
+    let cert = CertificateParams::new(["localhost".to_owned()])
+        .unwrap()
+        .signed_by(&key, &issuer)
+        .unwrap();
     let folder = tempfile::tempdir().unwrap();
     let ca = folder.path().join("ca.pem");
     std::fs::write(&ca, authority.pem()).unwrap();
@@ -81,40 +93,86 @@ async fn server(mock: &Mock) -> (TempDir, PathBuf, u16) {
         loop {
             let (stream, _) = listener.accept().await.unwrap();
             if let Ok(stream) = acceptor.accept(stream).await {
-                accepted.send(Ok::<_, std::io::Error>(Accepted(stream))).await.unwrap();
+                accepted
+                    .send(Ok::<_, std::io::Error>(Accepted(stream)))
+                    .await
+                    .unwrap();
             }
         }
     });
-    tokio::spawn(mock.server().serve_with_incoming(ReceiverStream::new(connections)));
+    tokio::spawn(
+        mock.server()
+            .serve_with_incoming(ReceiverStream::new(connections)),
+    );
     (folder, ca, port)
 }
 
 async fn ask(endpoint: String, tls: Option<Tls>) -> Result<(), Error> {
     let request_timeout = Duration::from_secs(5);
-    Client::new(Config { tls, request_timeout, connect_timeout: request_timeout, ..Config::at([endpoint]) })?
-        .put(put("k", "v"))
-        .await
-        .map(drop)
+    Client::new(Config {
+        tls,
+        request_timeout,
+        connect_timeout: request_timeout,
+        ..Config::at([endpoint])
+    })?
+    .put(put("k", "v"))
+    .await
+    .map(drop)
 }
 
 #[tokio::test]
 async fn a_member_is_trusted_for_its_authority_and_its_name() {
     let mock = Mock::default();
     let (_folder, ca, port) = server(&mock).await;
-    let trusting = || Tls { trusted_ca: Some(ca.clone()), ..Tls::default() };
-    ask(format!("https://localhost:{port}"), Some(trusting())).await.unwrap();
-    ask(format!("localhost:{port}"), Some(trusting())).await.unwrap();
-    let named = Tls { server_name: Some("localhost".to_owned()), ..trusting() };
-    ask(format!("https://127.0.0.1:{port}"), Some(named)).await.unwrap();
-    ask(format!("https://127.0.0.1:{port}"), Some(Tls { skip_verify: true, ..Tls::default() })).await.unwrap();
+    let trusting = || Tls {
+        trusted_ca: Some(ca.clone()),
+        ..Tls::default()
+    };
+    ask(format!("https://localhost:{port}"), Some(trusting()))
+        .await
+        .unwrap();
+    ask(format!("localhost:{port}"), Some(trusting()))
+        .await
+        .unwrap();
+    let named = Tls {
+        server_name: Some("localhost".to_owned()),
+        ..trusting()
+    };
+    ask(format!("https://127.0.0.1:{port}"), Some(named))
+        .await
+        .unwrap();
+    ask(
+        format!("https://127.0.0.1:{port}"),
+        Some(Tls {
+            skip_verify: true,
+            ..Tls::default()
+        }),
+    )
+    .await
+    .unwrap();
     assert_eq!(mock.count("put"), 4);
 
-    let other_name = ask(format!("https://127.0.0.1:{port}"), Some(trusting())).await.unwrap_err();
-    assert!(other_name.to_string().contains("certificate"), "{other_name}");
-    let no_authority = ask(format!("https://localhost:{port}"), None).await.unwrap_err();
-    assert!(no_authority.to_string().contains("certificate"), "{no_authority}");
-    let unprotected = ask(format!("http://localhost:{port}"), Some(trusting())).await.unwrap_err();
-    assert!(matches!(unprotected, Error::TimedOut { .. } | Error::Interrupted(_)), "{unprotected:?}");
+    let other_name = ask(format!("https://127.0.0.1:{port}"), Some(trusting()))
+        .await
+        .unwrap_err();
+    assert!(
+        other_name.to_string().contains("certificate"),
+        "{other_name}"
+    );
+    let no_authority = ask(format!("https://localhost:{port}"), None)
+        .await
+        .unwrap_err();
+    assert!(
+        no_authority.to_string().contains("certificate"),
+        "{no_authority}"
+    );
+    let unprotected = ask(format!("http://localhost:{port}"), Some(trusting()))
+        .await
+        .unwrap_err();
+    assert!(
+        matches!(unprotected, Error::TimedOut { .. } | Error::Interrupted(_)),
+        "{unprotected:?}"
+    );
     assert_eq!(mock.count("put"), 4, "nobody else was let in");
 }
 
@@ -123,7 +181,17 @@ async fn files_that_cannot_be_used_are_named() {
     let folder = tempfile::tempdir().unwrap();
     let empty = folder.path().join("empty.pem");
     std::fs::write(&empty, "").unwrap();
-    let tls = Tls { trusted_ca: Some(empty), ..Tls::default() };
-    let error = ask("https://localhost:1".to_owned(), Some(tls)).await.unwrap_err();
-    assert!(error.to_string().contains("empty.pem: there is no certificate in it"), "{error}");
+    let tls = Tls {
+        trusted_ca: Some(empty),
+        ..Tls::default()
+    };
+    let error = ask("https://localhost:1".to_owned(), Some(tls))
+        .await
+        .unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .contains("empty.pem: there is no certificate in it"),
+        "{error}"
+    );
 }

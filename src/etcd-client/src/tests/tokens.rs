@@ -1,4 +1,5 @@
-//! Tests of tokens: the client gets one before its first request and after each of three error texts, and gives up if new tokens are refused too.
+//! Tests of tokens: the client gets one before its first request and after each of three error
+//! texts, and gives up if new tokens are refused too.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -11,8 +12,15 @@ use crate::request::{get, put};
 use crate::{Client, Config, Credentials, Token};
 
 async fn client(mock: &Mock, password: &str) -> Client {
-    let user = Some(Credentials { name: "root".to_owned(), password: password.to_owned() });
-    Client::new(Config { user, ..Config::at([mock.serve().await.to_string()]) }).unwrap()
+    let user = Some(Credentials {
+        name: "root".to_owned(),
+        password: password.to_owned(),
+    });
+    Client::new(Config {
+        user,
+        ..Config::at([mock.serve().await.to_string()])
+    })
+    .unwrap()
 }
 
 #[tokio::test]
@@ -22,18 +30,37 @@ async fn requests_carry_the_token_that_was_got_once() {
     client.put(put("k", "v")).await.unwrap();
     client.range(get("k")).await.unwrap();
     let token = Some("token-1".to_owned());
-    assert_eq!(mock.asked(), [("authenticate", None), ("put", token.clone()), ("range", token)]);
+    assert_eq!(
+        mock.asked(),
+        [
+            ("authenticate", None),
+            ("put", token.clone()),
+            ("range", token)
+        ]
+    );
 }
 
 #[tokio::test]
 async fn a_source_gives_another_token_in_place_of_a_refused_one() {
     let mock = Mock::failing([Status::unauthenticated("etcdserver: invalid auth token")]);
     let count = Arc::new(AtomicUsize::new(0));
-    let token = Some(Token::new(move || ready(Ok(format!("token-{}", count.fetch_add(1, Ordering::Relaxed))))));
-    let client = Client::new(Config { token, ..Config::at([mock.serve().await.to_string()]) }).unwrap();
+    let token = Some(Token::new(move || {
+        ready(Ok(format!(
+            "token-{}",
+            count.fetch_add(1, Ordering::Relaxed)
+        )))
+    }));
+    let client = Client::new(Config {
+        token,
+        ..Config::at([mock.serve().await.to_string()])
+    })
+    .unwrap();
     client.put(put("k", "v")).await.unwrap();
     client.put(put("k", "v")).await.unwrap();
-    assert_eq!(mock.asked(), ["token-0", "token-1", "token-1"].map(|token| ("put", Some(token.to_owned()))));
+    assert_eq!(
+        mock.asked(),
+        ["token-0", "token-1", "token-1"].map(|token| ("put", Some(token.to_owned())))
+    );
 }
 
 #[tokio::test]
@@ -46,8 +73,18 @@ async fn a_token_is_got_anew_on_each_of_the_three_texts_even_for_a_write() {
         let mock = Mock::failing([status]);
         let client = client(&mock, "right").await;
         client.put(put("k", "v")).await.unwrap();
-        let tokens: Vec<_> = mock.asked().into_iter().filter(|(method, _)| *method == "put").collect();
-        assert_eq!(tokens, [("put", Some("token-1".to_owned())), ("put", Some("token-2".to_owned()))]);
+        let tokens: Vec<_> = mock
+            .asked()
+            .into_iter()
+            .filter(|(method, _)| *method == "put")
+            .collect();
+        assert_eq!(
+            tokens,
+            [
+                ("put", Some("token-1".to_owned())),
+                ("put", Some("token-2".to_owned()))
+            ]
+        );
     }
 }
 
@@ -55,7 +92,11 @@ async fn a_token_is_got_anew_on_each_of_the_three_texts_even_for_a_write() {
 async fn a_server_that_takes_no_token_is_believed_after_some() {
     let stale = || Status::unauthenticated("etcdserver: invalid auth token");
     let mock = Mock::failing(std::iter::repeat_with(stale).take(20));
-    let error = client(&mock, "right").await.put(put("k", "v")).await.unwrap_err();
+    let error = client(&mock, "right")
+        .await
+        .put(put("k", "v"))
+        .await
+        .unwrap_err();
     assert_eq!(error.code(), Some(Code::Unauthenticated));
     assert_eq!(mock.count("put"), 4);
 }
@@ -63,14 +104,31 @@ async fn a_server_that_takes_no_token_is_believed_after_some() {
 #[tokio::test]
 async fn a_wrong_password_is_said_before_anything_is_sent() {
     let mock = Mock::default();
-    let error = client(&mock, "wrong").await.put(put("k", "v")).await.unwrap_err();
-    assert_eq!(error.to_string(), "etcdserver: authentication failed, invalid user ID or password");
+    let error = client(&mock, "wrong")
+        .await
+        .put(put("k", "v"))
+        .await
+        .unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "etcdserver: authentication failed, invalid user ID or password"
+    );
     assert_eq!(mock.count("put"), 0);
 }
 
 #[test]
 fn passwords_and_tokens_are_not_shown() {
-    let user = Some(Credentials { name: "root".to_owned(), password: "secret".to_owned() });
-    let shown = format!("{:?}", Config { user, token: Some(Token::from("secret".to_owned())), ..Config::at(["a:1"]) });
+    let user = Some(Credentials {
+        name: "root".to_owned(),
+        password: "secret".to_owned(),
+    });
+    let shown = format!(
+        "{:?}",
+        Config {
+            user,
+            token: Some(Token::from("secret".to_owned())),
+            ..Config::at(["a:1"])
+        }
+    );
     assert!(shown.contains("root") && !shown.contains("secret"));
 }

@@ -1,5 +1,5 @@
-//! Tests of forged, stolen and careless tokens, and of valid ones. Each refused token has a single defect: the same
-//! token without it is accepted.
+//! Tests of forged, stolen and careless tokens, and of valid ones. Each refused token has a single
+//! defect: the same token without it is accepted.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -16,12 +16,22 @@ fn base64(text: &str) -> String {
 #[tokio::test]
 async fn tokens_of_every_kind_of_key_are_accepted() {
     let directory = tempfile::tempdir().unwrap();
-    let keys = [Key::new("ec", Algorithm::ES256), Key::new("ed", Algorithm::EdDSA), Key::new("rsa", Algorithm::RS256)];
+    let keys = [
+        Key::new("ec", Algorithm::ES256),
+        Key::new("ed", Algorithm::EdDSA),
+        Key::new("rsa", Algorithm::RS256),
+    ];
     let issuers = believer(directory.path(), &keys.each_ref());
-    let coord = json!([{"ns": "pay", "kinds": ["locks"], "prefix": "orders.", "verbs": ["acquire"]}]);
+    let coord =
+        json!([{"ns": "pay", "kinds": ["locks"], "prefix": "orders.", "verbs": ["acquire"]}]);
     for key in &keys {
-        let token = judge(&issuers, &key.sign(&claims_with(&json!({"coord": coord})))).await.expect(key.id);
-        assert_eq!((token.issuer.as_str(), token.subject.as_str()), (NAME, "billing"));
+        let token = judge(&issuers, &key.sign(&claims_with(&json!({"coord": coord}))))
+            .await
+            .expect(key.id);
+        assert_eq!(
+            (token.issuer.as_str(), token.subject.as_str()),
+            (NAME, "billing")
+        );
         assert_eq!(token.scopes, ["locks:acquire", "openid"]);
         let place = Place {
             ns: "pay".to_owned(),
@@ -38,40 +48,65 @@ async fn tokens_of_every_kind_of_key_are_accepted() {
 #[tokio::test]
 async fn a_token_cannot_choose_its_algorithm() {
     let directory = tempfile::tempdir().unwrap();
-    let (ec, rsa) = (Key::new("ec", Algorithm::ES256), Key::new("rsa", Algorithm::RS256));
+    let ec = Key::new("ec", Algorithm::ES256);
+    let rsa = Key::new("rsa", Algorithm::RS256);
     let issuers = believer(directory.path(), &[&ec, &rsa]);
     let text = claims().to_string();
     for name in ["none", "None", "NONE", "nOnE", "ES256K", "HS1", ""] {
         let head = base64(&json!({"alg": name, "typ": "at+jwt", "kid": "ec"}).to_string());
         for signature in ["", "AA"] {
             let token = format!("{head}.{}.{signature}", base64(&text));
-            assert_eq!(judge(&issuers, &token).await, Err(Refusal::Malformed), "{name:?}");
+            assert_eq!(
+                judge(&issuers, &token).await,
+                Err(Refusal::Malformed),
+                "{name:?}"
+            );
         }
     }
     // The public key is used as a shared secret.
     let jwk = ec.jwk().to_string();
     let components = ec.jwk()["x"].as_str().unwrap().to_owned();
-    for secret in [ec.public_pem.as_bytes(), jwk.as_bytes(), components.as_bytes(), b""] {
+    for secret in [
+        ec.public_pem.as_bytes(),
+        jwk.as_bytes(),
+        components.as_bytes(),
+        b"",
+    ] {
         for algorithm in [Algorithm::HS256, Algorithm::HS384, Algorithm::HS512] {
-            let head = Header { alg: algorithm, ..ec.head() };
+            let head = Header {
+                alg: algorithm,
+                ..ec.head()
+            };
             let token = encode(&head, &claims(), &EncodingKey::from_secret(secret)).unwrap();
             assert_eq!(judge(&issuers, &token).await, Err(Refusal::Algorithm));
         }
     }
-    // Another algorithm of the same family, signed well: the issuer may not use it, or the key is not for it.
-    let pss = Key { algorithm: Algorithm::PS256, ..Key::new("rsa", Algorithm::RS256) };
-    assert_eq!(judge(&issuers, &pss.sign(&claims())).await, Err(Refusal::Algorithm));
+    // Another algorithm of the same family, signed well: the issuer may not use it, or the key is
+    // not for it.
+    let pss = Key {
+        algorithm: Algorithm::PS256,
+        ..Key::new("rsa", Algorithm::RS256)
+    };
+    assert_eq!(
+        judge(&issuers, &pss.sign(&claims())).await,
+        Err(Refusal::Algorithm)
+    );
     let ed = Key::new("ec", Algorithm::EdDSA);
-    assert_eq!(judge(&issuers, &ed.sign(&claims())).await, Err(Refusal::UnknownKey));
+    assert_eq!(
+        judge(&issuers, &ed.sign(&claims())).await,
+        Err(Refusal::UnknownKey)
+    );
 }
 
 #[tokio::test]
 async fn signatures_are_those_of_the_issuers_keys() {
     let directory = tempfile::tempdir().unwrap();
-    let (key, other) = (Key::new("a", Algorithm::ES256), Key::new("a", Algorithm::ES256));
+    let key = Key::new("a", Algorithm::ES256);
+    let other = Key::new("a", Algorithm::ES256);
     let issuers = believer(directory.path(), &[&key]);
     let token = key.sign(&claims());
-    let [head, body, signature]: [&str; 3] = token.split('.').collect::<Vec<_>>().try_into().unwrap();
+    let [head, body, signature]: [&str; 3] =
+        token.split('.').collect::<Vec<_>>().try_into().unwrap();
     let root = base64(&claims_with(&json!({"scope": "cluster:admin"})).to_string());
     let zeros = URL_SAFE_NO_PAD.encode([0; 64]);
     for forged in [
@@ -82,9 +117,13 @@ async fn signatures_are_those_of_the_issuers_keys() {
         other.sign(&claims()),
     ] {
         let refusal = judge(&issuers, &forged).await.unwrap_err();
-        assert!(matches!(refusal, Refusal::Signature | Refusal::Claims), "{forged}: {refusal}");
+        assert!(
+            matches!(refusal, Refusal::Signature | Refusal::Claims),
+            "{forged}: {refusal}"
+        );
     }
-    // The token names its own keys. Its signature is valid only with them, and they must not be used.
+    // The token names its own keys. Its signature is valid only with them, and they must not be
+    // used.
     let own = other.jwk();
     for claim in [
         json!({"jwk": own}),
@@ -93,7 +132,9 @@ async fn signatures_are_those_of_the_issuers_keys() {
         json!({"x5c": ["MIIB"]}),
     ] {
         let mut head = json!({"alg": "ES256", "typ": "at+jwt", "kid": "a"});
-        head.as_object_mut().unwrap().extend(claim.as_object().unwrap().clone());
+        head.as_object_mut()
+            .unwrap()
+            .extend(claim.as_object().unwrap().clone());
         let token = other.sign_text(&head.to_string(), &claims().to_string());
         assert!(judge(&issuers, &token).await.is_err(), "{claim}");
     }
@@ -106,16 +147,48 @@ async fn key_ids_are_only_compared() {
     let key = Key::new("a", Algorithm::ES256);
     let issuers = believer(directory.path(), &[&key]);
     let long = "k".repeat(64 * 1024);
-    for id in ["", "b", "../../dev/null", "' OR 1=1 --", "$(id)", "a\0", "A"] {
-        let head = Header { kid: Some(id.to_owned()), ..key.head() };
+    for id in [
+        "",
+        "b",
+        "../../dev/null",
+        "' OR 1=1 --",
+        "$(id)",
+        "a\0",
+        "A",
+    ] {
+        let head = Header {
+            kid: Some(id.to_owned()),
+            ..key.head()
+        };
         let token = encode(&head, &claims(), &key.encoding).unwrap();
-        assert_eq!(judge(&issuers, &token).await, Err(Refusal::UnknownKey), "{id:?}");
+        assert_eq!(
+            judge(&issuers, &token).await,
+            Err(Refusal::UnknownKey),
+            "{id:?}"
+        );
     }
-    let head = Header { kid: Some(long), ..key.head() };
+    let head = Header {
+        kid: Some(long),
+        ..key.head()
+    };
     let token = encode(&head, &claims(), &key.encoding).unwrap();
-    assert!(issuers.accept(&token).await.is_none(), "a token of this length is not read");
-    let anonymous = encode(&Header { kid: None, ..key.head() }, &claims(), &key.encoding).unwrap();
-    assert!(judge(&issuers, &anonymous).await.is_ok(), "the issuer has only one key");
+    assert!(
+        issuers.accept(&token).await.is_none(),
+        "a token of this length is not read"
+    );
+    let anonymous = encode(
+        &Header {
+            kid: None,
+            ..key.head()
+        },
+        &claims(),
+        &key.encoding,
+    )
+    .unwrap();
+    assert!(
+        judge(&issuers, &anonymous).await.is_ok(),
+        "the issuer has only one key"
+    );
 }
 
 #[tokio::test]
@@ -125,19 +198,44 @@ async fn headers_with_demands_are_refused() {
     let issuers = believer(directory.path(), &[&key]);
     let text = claims().to_string();
     for (head, refusal) in [
-        (r#"{"alg":"ES256","typ":"at+jwt","kid":"a","crit":["exp"]}"#, Refusal::Malformed),
-        (r#"{"alg":"ES256","typ":"at+jwt","kid":"a","crit":["b64"],"b64":false}"#, Refusal::Malformed),
-        (r#"{"alg":"ES256","typ":"at+jwt","kid":"a","b64":false}"#, Refusal::Malformed),
-        (r#"{"alg":"ES256","typ":"at+jwt","kid":"a","zip":"DEF"}"#, Refusal::Malformed),
-        (r#"{"alg":"ES256","typ":"at+jwt","kid":"a","enc":"A256GCM"}"#, Refusal::Malformed),
-        (r#"{"alg":"ES256","alg":"ES256","typ":"at+jwt","kid":"a"}"#, Refusal::Malformed),
+        (
+            r#"{"alg":"ES256","typ":"at+jwt","kid":"a","crit":["exp"]}"#,
+            Refusal::Malformed,
+        ),
+        (
+            r#"{"alg":"ES256","typ":"at+jwt","kid":"a","crit":["b64"],"b64":false}"#,
+            Refusal::Malformed,
+        ),
+        (
+            r#"{"alg":"ES256","typ":"at+jwt","kid":"a","b64":false}"#,
+            Refusal::Malformed,
+        ),
+        (
+            r#"{"alg":"ES256","typ":"at+jwt","kid":"a","zip":"DEF"}"#,
+            Refusal::Malformed,
+        ),
+        (
+            r#"{"alg":"ES256","typ":"at+jwt","kid":"a","enc":"A256GCM"}"#,
+            Refusal::Malformed,
+        ),
+        (
+            r#"{"alg":"ES256","alg":"ES256","typ":"at+jwt","kid":"a"}"#,
+            Refusal::Malformed,
+        ),
         (r#"{"alg":"ES256","typ":"JWT","kid":"a"}"#, Refusal::Type),
-        (r#"{"alg":"ES256","typ":"logout+jwt","kid":"a"}"#, Refusal::Type),
+        (
+            r#"{"alg":"ES256","typ":"logout+jwt","kid":"a"}"#,
+            Refusal::Type,
+        ),
         (r#"{"alg":"ES256","kid":"a"}"#, Refusal::Type),
         (r#"{"typ":"at+jwt","kid":"a"}"#, Refusal::Malformed),
         ("[]", Refusal::Malformed),
     ] {
-        assert_eq!(judge(&issuers, &key.sign_text(head, &text)).await, Err(refusal), "{head}");
+        assert_eq!(
+            judge(&issuers, &key.sign_text(head, &text)).await,
+            Err(refusal),
+            "{head}"
+        );
     }
     let fine = r#"{"typ":"application/at+jwt","alg":"ES256","kid":"a"}"#;
     assert!(judge(&issuers, &key.sign_text(fine, &text)).await.is_ok());
@@ -154,7 +252,11 @@ async fn claims_are_for_this_service_and_for_now() {
         claims
     };
     for name in ["exp", "aud", "sub"] {
-        assert_eq!(judge(&issuers, &key.sign(&without(name))).await, Err(Refusal::Claims), "without {name}");
+        assert_eq!(
+            judge(&issuers, &key.sign(&without(name))).await,
+            Err(Refusal::Claims),
+            "without {name}"
+        );
     }
     for other in [
         json!({"exp": now().to_string()}),
@@ -182,19 +284,48 @@ async fn claims_are_for_this_service_and_for_now() {
         json!({"coord": {"ns": "pay"}}),
         json!({"coord": [{"ns": "pay", "unless": "tuesday"}]}),
     ] {
-        assert_eq!(judge(&issuers, &key.sign(&claims_with(&other))).await, Err(Refusal::Claims), "{other}");
+        assert_eq!(
+            judge(&issuers, &key.sign(&claims_with(&other))).await,
+            Err(Refusal::Claims),
+            "{other}"
+        );
     }
     let expired = claims_with(&json!({"exp": now() - 60}));
-    assert_eq!(judge(&issuers, &key.sign(&expired)).await, Err(Refusal::Expired));
+    assert_eq!(
+        judge(&issuers, &key.sign(&expired)).await,
+        Err(Refusal::Expired)
+    );
     let head = serde_json::to_string(&key.head()).unwrap();
-    let twice = claims().to_string().replacen('{', "{\"exp\":99999999999,", 1);
-    assert!(judge(&issuers, &key.sign_text(&head, &twice)).await.is_err(), "two expiry times");
-    let huge = claims().to_string().replacen(&(now() / 100).to_string(), "1e400,\"x\":", 1);
-    assert!(issuers.accept(&key.sign_text(&head, &huge)).await.is_none_or(|judged| judged.is_err()));
-    for (other, of_other) in
-        [(json!({"iss": "https://login.example/"}), 1), (json!({"iss": [NAME]}), 2), (json!({"iss": null}), 3)]
-    {
-        assert!(issuers.accept(&key.sign(&claims_with(&other))).await.is_none(), "{of_other}: not of this issuer");
+    let twice = claims()
+        .to_string()
+        .replacen('{', "{\"exp\":99999999999,", 1);
+    assert!(
+        judge(&issuers, &key.sign_text(&head, &twice))
+            .await
+            .is_err(),
+        "two expiry times"
+    );
+    let huge = claims()
+        .to_string()
+        .replacen(&(now() / 100).to_string(), "1e400,\"x\":", 1);
+    assert!(
+        issuers
+            .accept(&key.sign_text(&head, &huge))
+            .await
+            .is_none_or(|judged| judged.is_err())
+    );
+    for (other, of_other) in [
+        (json!({"iss": "https://login.example/"}), 1),
+        (json!({"iss": [NAME]}), 2),
+        (json!({"iss": null}), 3),
+    ] {
+        assert!(
+            issuers
+                .accept(&key.sign(&claims_with(&other)))
+                .await
+                .is_none(),
+            "{of_other}: not of this issuer"
+        );
     }
 }
 
@@ -207,7 +338,16 @@ async fn unsigned_text_belongs_to_no_issuer() {
     let encrypted = format!("{token}.a.b");
     let cut = token.rsplit_once('.').unwrap().0;
     let large = key.sign(&claims_with(&json!({"padding": "x".repeat(1024 * 1024)})));
-    for text in ["", "..", "abcdef.7", "Bearer", &encrypted, cut, &large, "\u{0}.\u{0}.\u{0}"] {
+    for text in [
+        "",
+        "..",
+        "abcdef.7",
+        "Bearer",
+        &encrypted,
+        cut,
+        &large,
+        "\u{0}.\u{0}.\u{0}",
+    ] {
         assert!(issuers.accept(text).await.is_none());
     }
 }
@@ -222,7 +362,9 @@ async fn random_changes_of_a_token_are_never_accepted() {
     let runtime = tokio::runtime::Handle::current();
     let fuzzed = tokio::task::spawn_blocking(move || {
         fuzz::run("access tokens", vec![token.clone().into_bytes()], |input| {
-            let Ok(text) = std::str::from_utf8(input) else { return "not text".to_owned() };
+            let Ok(text) = std::str::from_utf8(input) else {
+                return "not text".to_owned();
+            };
             match runtime.block_on(issuers.accept(text)) {
                 Some(Ok(_)) => {
                     assert_eq!(text, token, "a token without a valid signature");

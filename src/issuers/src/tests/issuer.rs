@@ -32,12 +32,18 @@ impl Key {
     pub(super) fn new(id: &'static str, algorithm: Algorithm) -> Self {
         let pair = |kind| {
             let pair = KeyPair::generate_for(kind).expect("a key");
-            (pair.serialize_pem(), (pair.public_key_pem(), pair.public_key_raw().to_vec()))
+            (
+                pair.serialize_pem(),
+                (pair.public_key_pem(), pair.public_key_raw().to_vec()),
+            )
         };
         let (encoding, (public_pem, public)) = match algorithm {
             Algorithm::ES256 | Algorithm::ES384 => {
-                let curve =
-                    if algorithm == Algorithm::ES256 { &PKCS_ECDSA_P256_SHA256 } else { &PKCS_ECDSA_P384_SHA384 };
+                let curve = if algorithm == Algorithm::ES256 {
+                    &PKCS_ECDSA_P256_SHA256
+                } else {
+                    &PKCS_ECDSA_P384_SHA384
+                };
                 let (private, public) = pair(curve);
                 (EncodingKey::from_ec_pem(private.as_bytes()), public)
             }
@@ -47,7 +53,13 @@ impl Key {
             }
             _ => (EncodingKey::from_rsa_pem(RSA), (String::new(), Vec::new())),
         };
-        Self { id, algorithm, encoding: encoding.expect("a key to sign with"), public_pem, public }
+        Self {
+            id,
+            algorithm,
+            encoding: encoding.expect("a key to sign with"),
+            public_pem,
+            public,
+        }
     }
 
     /// The public half, as an issuer lists it.
@@ -65,7 +77,11 @@ impl Key {
 
     /// The header of a token that is signed with it.
     pub(super) fn head(&self) -> Header {
-        Header { typ: Some("at+jwt".to_owned()), kid: Some(self.id.to_owned()), ..Header::new(self.algorithm) }
+        Header {
+            typ: Some("at+jwt".to_owned()),
+            kid: Some(self.id.to_owned()),
+            ..Header::new(self.algorithm)
+        }
     }
 
     pub(super) fn sign(&self, claims: &Value) -> String {
@@ -74,14 +90,22 @@ impl Key {
 
     /// Signs a token with exactly these texts.
     pub(super) fn sign_text(&self, head: &str, claims: &str) -> String {
-        let message = format!("{}.{}", URL_SAFE_NO_PAD.encode(head), URL_SAFE_NO_PAD.encode(claims));
-        let signature = jwt::sign(message.as_bytes(), &self.encoding, self.algorithm).expect("signed");
+        let message = format!(
+            "{}.{}",
+            URL_SAFE_NO_PAD.encode(head),
+            URL_SAFE_NO_PAD.encode(claims)
+        );
+        let signature =
+            jwt::sign(message.as_bytes(), &self.encoding, self.algorithm).expect("signed");
         format!("{message}.{signature}")
     }
 }
 
 pub(super) fn now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs()
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .expect("after 1970")
+        .as_secs()
 }
 
 /// Claims of a valid token.
@@ -128,6 +152,9 @@ pub(super) fn trusting(settings: Settings) -> Issuers<AccessToken> {
 }
 
 /// Returns the result for a token that names the issuer.
-pub(super) async fn judge(issuers: &Issuers<AccessToken>, token: &str) -> Result<Arc<AccessToken>, Refusal> {
+pub(super) async fn judge(
+    issuers: &Issuers<AccessToken>,
+    token: &str,
+) -> Result<Arc<AccessToken>, Refusal> {
     issuers.accept(token).await.expect("it names the issuer")
 }

@@ -32,14 +32,26 @@ impl Web {
     async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let (pages, asked) = (Arc::<Mutex<Vec<(String, String)>>>::default(), Arc::<Mutex<Vec<String>>>::default());
-        let (known, noted) = (Arc::clone(&pages), Arc::clone(&asked));
+        let pages = Arc::<Mutex<Vec<(String, String)>>>::default();
+        let asked = Arc::<Mutex<Vec<String>>>::default();
+        let known = Arc::clone(&pages);
+        let noted = Arc::clone(&asked);
         let answer = move |request: Request<Incoming>| {
             let path = request.uri().path().to_owned();
             noted.lock().push(path.clone());
-            let page = known.lock().iter().find(|(at, _)| *at == path).map(|(_, text)| text.clone());
-            let status = if page.is_some() { StatusCode::OK } else { StatusCode::NOT_FOUND };
-            let response = Response::builder().status(status).body(Full::new(Bytes::from(page.unwrap_or_default())));
+            let page = known
+                .lock()
+                .iter()
+                .find(|(at, _)| *at == path)
+                .map(|(_, text)| text.clone());
+            let status = if page.is_some() {
+                StatusCode::OK
+            } else {
+                StatusCode::NOT_FOUND
+            };
+            let response = Response::builder()
+                .status(status)
+                .body(Full::new(Bytes::from(page.unwrap_or_default())));
             std::future::ready(response)
         };
         let mut serving = JoinSet::new();
@@ -51,7 +63,12 @@ impl Web {
                 let _ = served.await;
             }
         });
-        Self { url, pages, asked, _serving: serving }
+        Self {
+            url,
+            pages,
+            asked,
+            _serving: serving,
+        }
     }
 
     fn show(&self, path: &str, text: String) {
@@ -65,8 +82,8 @@ impl Web {
     }
 }
 
-/// Advances the clock at once, and lets it run again. A stopped clock would jump ahead while a task waits for the
-/// network.
+/// Advances the clock at once, and lets it run again. A stopped clock would jump ahead while a task
+/// waits for the network.
 async fn pass(time: Duration) {
     tokio::time::pause();
     tokio::time::advance(time).await;
@@ -74,7 +91,11 @@ async fn pass(time: Duration) {
 }
 
 fn at(url: String) -> Settings {
-    Settings { jwks_file: None, jwks_url: Some(url), ..settings("unused".into()) }
+    Settings {
+        jwks_file: None,
+        jwks_url: Some(url),
+        ..settings("unused".into())
+    }
 }
 
 #[tokio::test]
@@ -83,33 +104,59 @@ async fn keys_are_discovered() {
     let key = Key::new("a", Algorithm::ES256);
     let issuer = format!("{}/tenant", web.url);
     let discovery = json!({"issuer": issuer, "jwks_uri": format!("{}/keys", web.url)});
-    web.show("/tenant/.well-known/openid-configuration", discovery.to_string());
+    web.show(
+        "/tenant/.well-known/openid-configuration",
+        discovery.to_string(),
+    );
     web.show("/keys", document(&[&key]));
-    let settings = Settings { issuer: issuer.clone(), jwks_file: None, ..settings("unused".into()) };
+    let settings = Settings {
+        issuer: issuer.clone(),
+        jwks_file: None,
+        ..settings("unused".into())
+    };
     let issuers = trusting(settings.clone());
     let token = key.sign(&claims_with(&json!({"iss": issuer})));
     assert!(judge(&issuers, &token).await.is_ok());
-    let imposed = json!({"issuer": "https://other.example", "jwks_uri": format!("{}/keys", web.url)});
-    web.show("/tenant/.well-known/openid-configuration", imposed.to_string());
-    assert_eq!(judge(&trusting(settings), &token).await, Err(Refusal::UnknownKey), "the document is another issuer's");
+    let imposed =
+        json!({"issuer": "https://other.example", "jwks_uri": format!("{}/keys", web.url)});
+    web.show(
+        "/tenant/.well-known/openid-configuration",
+        imposed.to_string(),
+    );
+    assert_eq!(
+        judge(&trusting(settings), &token).await,
+        Err(Refusal::UnknownKey),
+        "the document is another issuer's"
+    );
 }
 
-/// A new key is fetched on first use, and invented key ids cannot make this service flood the issuer.
+/// A new key is fetched on first use, and invented key ids cannot make this service flood the
+/// issuer.
 #[tokio::test]
 async fn unknown_keys_cause_few_requests() {
     let web = Web::start().await;
-    let (old, new) = (Key::new("old", Algorithm::ES256), Key::new("new", Algorithm::ES256));
+    let old = Key::new("old", Algorithm::ES256);
+    let new = Key::new("new", Algorithm::ES256);
     web.show("/keys", document(&[&old]));
     let issuers = trusting(at(format!("{}/keys", web.url)));
     let begun = tokio::time::Instant::now();
     assert!(judge(&issuers, &old.sign(&claims())).await.is_ok());
     for _ in 0..20 {
-        assert_eq!(judge(&issuers, &new.sign(&claims())).await, Err(Refusal::UnknownKey));
+        assert_eq!(
+            judge(&issuers, &new.sign(&claims())).await,
+            Err(Refusal::UnknownKey)
+        );
     }
-    assert!(web.asked() as u64 <= 1 + begun.elapsed().as_secs(), "at most one request each second");
+    assert!(
+        web.asked() as u64 <= 1 + begun.elapsed().as_secs(),
+        "at most one request each second"
+    );
     web.show("/keys", document(&[&old, &new]));
     pass(Duration::from_secs(1)).await;
-    assert!(judge(&issuers, &new.sign(&claims())).await.is_ok(), "forged tokens delay a new key for at most a second");
+    assert!(
+        judge(&issuers, &new.sign(&claims())).await.is_ok(),
+        "forged tokens delay a new key for at most a second"
+    );
 }
 
 #[tokio::test]
@@ -123,7 +170,10 @@ async fn an_issuer_can_withdraw_its_last_key() {
     pass(Duration::from_secs(31)).await;
     // A token with an unknown key waits until the keys are read again.
     for key in [Key::new("b", Algorithm::ES256), key] {
-        assert_eq!(judge(&issuers, &key.sign(&claims())).await, Err(Refusal::UnknownKey));
+        assert_eq!(
+            judge(&issuers, &key.sign(&claims())).await,
+            Err(Refusal::UnknownKey)
+        );
     }
 }
 
@@ -140,7 +190,9 @@ async fn keys_are_read_again_without_a_request() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), read_again).await.expect("a second read");
+    tokio::time::timeout(Duration::from_secs(60), read_again)
+        .await
+        .expect("a second read");
 }
 
 #[tokio::test]
@@ -148,7 +200,11 @@ async fn keys_stay_valid_while_their_issuer_is_unreachable() {
     let web = Web::start().await;
     let key = Key::new("a", Algorithm::ES256);
     let issuers = trusting(at(format!("{}/keys", web.url)));
-    assert_eq!(judge(&issuers, &key.sign(&claims())).await, Err(Refusal::UnknownKey), "no keys, no token");
+    assert_eq!(
+        judge(&issuers, &key.sign(&claims())).await,
+        Err(Refusal::UnknownKey),
+        "no keys, no token"
+    );
     web.show("/keys", document(&[&key]));
     pass(Duration::from_secs(31)).await;
     assert!(judge(&issuers, &key.sign(&claims())).await.is_ok());
@@ -156,7 +212,11 @@ async fn keys_stay_valid_while_their_issuer_is_unreachable() {
         web.show("/keys", broken.to_owned());
         let before = web.asked();
         pass(Duration::from_secs(301)).await;
-        assert!(judge(&issuers, &key.sign(&claims_with(&json!({"jti": before})))).await.is_ok());
+        assert!(
+            judge(&issuers, &key.sign(&claims_with(&json!({"jti": before}))))
+                .await
+                .is_ok()
+        );
         while web.asked() == before {
             tokio::task::yield_now().await;
         }
@@ -178,25 +238,38 @@ async fn until(issuers: &Issuers<AccessToken>, token: &str, counts: bool) {
 #[tokio::test]
 async fn a_file_of_keys_is_read_again_when_it_changes() {
     let directory = tempfile::tempdir().unwrap();
-    let (old, new) = (Key::new("old", Algorithm::ES256), Key::new("new", Algorithm::EdDSA));
+    let old = Key::new("old", Algorithm::ES256);
+    let new = Key::new("new", Algorithm::EdDSA);
     let kept = Key::new("kept", Algorithm::ES256);
     let issuers = believer(directory.path(), &[&old, &kept]);
-    let (of_old, of_new) = (old.sign(&claims()), new.sign(&claims()));
+    let of_old = old.sign(&claims());
+    let of_new = new.sign(&claims());
     assert!(judge(&issuers, &of_new).await.is_err());
-    let withdrawn = [judge(&issuers, &of_old).await, judge(&issuers, &kept.sign(&claims())).await]
-        .map(|token| token.unwrap().withdrawal.clone().flag());
+    let withdrawn = [
+        judge(&issuers, &of_old).await,
+        judge(&issuers, &kept.sign(&claims())).await,
+    ]
+    .map(|token| token.unwrap().withdrawal.clone().flag());
     std::fs::write(directory.path().join("jwks.json"), document(&[&kept, &new])).unwrap();
     until(&issuers, &of_new, true).await;
     until(&issuers, &of_old, false).await;
-    assert_eq!(withdrawn.map(|flag| flag.load(Ordering::Relaxed)), [true, false], "streams of the old key end");
+    assert_eq!(
+        withdrawn.map(|flag| flag.load(Ordering::Relaxed)),
+        [true, false],
+        "streams of the old key end"
+    );
     std::fs::remove_file(directory.path().join("jwks.json")).unwrap();
     pass(Duration::from_secs(2)).await;
-    assert!(judge(&issuers, &of_new).await.is_ok(), "the last good keys stay");
+    assert!(
+        judge(&issuers, &of_new).await.is_ok(),
+        "the last good keys stay"
+    );
 }
 
 #[test]
 fn only_public_keys_for_signatures_are_taken() {
-    let (ec, rsa) = (Key::new("ec", Algorithm::ES256), Key::new("rsa", Algorithm::RS256));
+    let ec = Key::new("ec", Algorithm::ES256);
+    let rsa = Key::new("rsa", Algorithm::RS256);
     let with = |key: &Key, name: &str, value: serde_json::Value| {
         let mut jwk = key.jwk();
         jwk[name] = value;
@@ -215,17 +288,33 @@ fn only_public_keys_for_signatures_are_taken() {
         json!(7),
     ] {
         let document = json!({"keys": [useless]}).to_string();
-        assert!(KeySet::parse(document.into()).unwrap().is_empty(), "{useless}");
+        assert!(
+            KeySet::parse(document.into()).unwrap().is_empty(),
+            "{useless}"
+        );
         let document = json!({"keys": [useless, ec.jwk()]}).to_string();
-        assert!(KeySet::parse(document.into()).unwrap().find(Some("ec"), Algorithm::ES256).is_some());
+        assert!(
+            KeySet::parse(document.into())
+                .unwrap()
+                .find(Some("ec"), Algorithm::ES256)
+                .is_some()
+        );
     }
     let mut plain = rsa.jwk();
     plain.as_object_mut().unwrap().remove("alg");
     let keys = KeySet::parse(json!({"keys": [plain]}).to_string().into()).unwrap();
-    assert!(keys.find(Some("rsa"), Algorithm::PS256).is_some() && keys.find(Some("rsa"), Algorithm::ES256).is_none());
+    assert!(
+        keys.find(Some("rsa"), Algorithm::PS256).is_some()
+            && keys.find(Some("rsa"), Algorithm::ES256).is_none()
+    );
     let many = json!({"keys": vec![ec.jwk(); 101]}).to_string();
     assert!(KeySet::parse(many.into()).is_err());
-    fuzz::run("documents of keys", vec![document(&[&ec, &rsa]).into_bytes()], |input| {
-        KeySet::parse(Bytes::copy_from_slice(input)).map_or_else(|error| error, |_| "keys".to_owned())
-    });
+    fuzz::run(
+        "documents of keys",
+        vec![document(&[&ec, &rsa]).into_bytes()],
+        |input| {
+            KeySet::parse(Bytes::copy_from_slice(input))
+                .map_or_else(|error| error, |_| "keys".to_owned())
+        },
+    );
 }

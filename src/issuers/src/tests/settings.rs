@@ -24,10 +24,19 @@ fn a_list_of_issuers_is_read() {
         ",
     );
     let issuers = issuers.unwrap();
-    assert_eq!((issuers[0].algorithms.len(), issuers[0].plain_jwt), (4, false));
-    assert_eq!((issuers[1].algorithms.len(), issuers[1].plain_jwt), (1, true));
+    assert_eq!(
+        (issuers[0].algorithms.len(), issuers[0].plain_jwt),
+        (4, false)
+    );
+    assert_eq!(
+        (issuers[1].algorithms.len(), issuers[1].plain_jwt),
+        (1, true)
+    );
     let json = r#"[{"issuer": "a", "audiences": ["b"], "jwks_url": "http://127.0.0.1:1/"}]"#;
-    assert_eq!(read(json).unwrap()[0].jwks_url.as_deref(), Some("http://127.0.0.1:1/"));
+    assert_eq!(
+        read(json).unwrap()[0].jwks_url.as_deref(),
+        Some("http://127.0.0.1:1/")
+    );
 }
 
 #[test]
@@ -38,11 +47,20 @@ fn the_error_names_the_defect() {
         ("issuer: a".to_owned(), "no list of issuers"),
         ("[{issuer: a}]".to_owned(), "audiences"),
         (one("namespaces: []"), "omit the field"),
-        ("[{issuer: \"https://a\", audiences: []}]".to_owned(), "audiences"),
+        (
+            "[{issuer: \"https://a\", audiences: []}]".to_owned(),
+            "audiences",
+        ),
         ("[{issuer: \"\", audiences: [b]}]".to_owned(), "its name"),
         ("[{issuer: \"a#b\", audiences: [b]}]".to_owned(), "its name"),
-        ("[{issuer: a, audiences: [b]}]".to_owned(), "not to be discovered"),
-        ("[{issuer: \"http://a\", audiences: [b]}]".to_owned(), "https://"),
+        (
+            "[{issuer: a, audiences: [b]}]".to_owned(),
+            "not to be discovered",
+        ),
+        (
+            "[{issuer: \"http://a\", audiences: [b]}]".to_owned(),
+            "https://",
+        ),
         (one("algorithms: [HS256]"), "shared secret"),
         (one("algorithms: [none]"), "none"),
         (one("algorithms: []"), "there is none"),
@@ -50,7 +68,11 @@ fn the_error_names_the_defect() {
         (one("jwks_url: \"https://c\", jwks_file: d"), "either"),
         (one("jwks_file: d, ca_file: e"), "ca_file"),
         (one("secret: d"), "secret"),
-        ("[{issuer: \"https://a\", audiences: [b]}, {issuer: \"https://a\", audiences: [b]}]".to_owned(), "twice"),
+        (
+            "[{issuer: \"https://a\", audiences: [b]}, {issuer: \"https://a\", audiences: [b]}]"
+                .to_owned(),
+            "twice",
+        ),
     ] {
         let error = read(&text).expect_err(&text);
         assert!(error.contains(reason), "{text}: {error}");
@@ -60,7 +82,11 @@ fn the_error_names_the_defect() {
 
 #[test]
 fn unreadable_authorities_are_an_error_at_the_start() {
-    let mut issuers = read("[{issuer: \"https://a\", audiences: [b], ca_file: /no/such/file}]").unwrap();
+    let mut issuers =
+        read("[{issuer: \"https://a\", audiences: [b], ca_file: /no/such/file}]").unwrap();
     let error = Issuers::new(issuers.split_off(0), |token, _| Ok(token)).expect_err("no such file");
-    assert!(error.to_string().contains("https://a") && error.to_string().contains("/no/such/file"), "{error}");
+    assert!(
+        error.to_string().contains("https://a") && error.to_string().contains("/no/such/file"),
+        "{error}"
+    );
 }

@@ -1,12 +1,14 @@
-//! Encoded proposals decode to themselves. Truncated, damaged and foreign bytes are refused without a panic.
+//! Encoded proposals decode to themselves. Truncated, damaged and foreign bytes are refused without
+//! a panic.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    Access, Alarm, AlarmCause, AlarmChange, AlarmKind, AuthCommand, ClusterId, ClusterNote, KeyRange, LeaseId, Level,
-    LogId, LogIndex, MemberId, Permission, Quota, Revision, RightSet, SetQuota, Succession, Term, TokenDigest,
+    Access, Alarm, AlarmCause, AlarmChange, AlarmKind, AuthCommand, ClusterId, ClusterNote,
+    KeyRange, LeaseId, Level, LogId, LogIndex, MemberId, Permission, Quota, Revision, RightSet,
+    SetQuota, Succession, Term, TokenDigest,
 };
 
 fn bytes() -> impl Strategy<Value = Bytes> {
@@ -18,33 +20,61 @@ fn range() -> impl Strategy<Value = KeyRange> {
 }
 
 fn alarm_change() -> impl Strategy<Value = AlarmChange> {
-    let kind = prop_oneof![Just(AlarmKind::NoSpace), Just(AlarmKind::Corrupt), Just(AlarmKind::DiskPressure)];
-    let cause = prop_oneof![Just(None), Just(Some(AlarmCause::Request)), Just(Some(AlarmCause::Watch))];
+    let kind = prop_oneof![
+        Just(AlarmKind::NoSpace),
+        Just(AlarmKind::Corrupt),
+        Just(AlarmKind::DiskPressure)
+    ];
+    let cause = prop_oneof![
+        Just(None),
+        Just(Some(AlarmCause::Request)),
+        Just(Some(AlarmCause::Watch))
+    ];
     (kind, any::<u64>(), cause).prop_map(|(kind, member, cause)| {
         let member = MemberId::new(member);
         match cause {
-            Some(cause) => AlarmChange::Raise(Alarm { kind, member, cause }),
+            Some(cause) => AlarmChange::Raise(Alarm {
+                kind,
+                member,
+                cause,
+            }),
             None => AlarmChange::End { kind, member },
         }
     })
 }
 
 fn put() -> impl Strategy<Value = PutRequest> {
-    (bytes(), bytes(), any::<i64>(), any::<[bool; 3]>()).prop_map(|(key, value, lease, [a, b, c])| PutRequest {
-        key,
-        value,
-        lease: LeaseId::new(lease),
-        prev_kv: a,
-        ignore_value: b,
-        ignore_lease: c,
-    })
+    (bytes(), bytes(), any::<i64>(), any::<[bool; 3]>()).prop_map(
+        |(key, value, lease, [a, b, c])| PutRequest {
+            key,
+            value,
+            lease: LeaseId::new(lease),
+            prev_kv: a,
+            ignore_value: b,
+            ignore_lease: c,
+        },
+    )
 }
 
 fn read() -> impl Strategy<Value = RangeRequest> {
-    let order = prop_oneof![Just(SortOrder::None), Just(SortOrder::Ascend), Just(SortOrder::Descend)];
-    let target = prop_oneof![Just(SortTarget::Key), Just(SortTarget::Version), Just(SortTarget::Value)];
-    (range(), any::<[i64; 6]>(), order, target, any::<[bool; 3]>()).prop_map(|(range, n, order, target, flags)| {
-        RangeRequest {
+    let order = prop_oneof![
+        Just(SortOrder::None),
+        Just(SortOrder::Ascend),
+        Just(SortOrder::Descend)
+    ];
+    let target = prop_oneof![
+        Just(SortTarget::Key),
+        Just(SortTarget::Version),
+        Just(SortTarget::Value)
+    ];
+    (
+        range(),
+        any::<[i64; 6]>(),
+        order,
+        target,
+        any::<[bool; 3]>(),
+    )
+        .prop_map(|(range, n, order, target, flags)| RangeRequest {
             range,
             limit: n[0],
             revision: Revision::new(n[1]),
@@ -57,8 +87,7 @@ fn read() -> impl Strategy<Value = RangeRequest> {
             max_mod_revision: Revision::new(n[3]),
             min_create_revision: Revision::new(n[4]),
             max_create_revision: Revision::new(n[5]),
-        }
-    })
+        })
 }
 
 fn delete() -> impl Strategy<Value = DeleteRequest> {
@@ -66,7 +95,11 @@ fn delete() -> impl Strategy<Value = DeleteRequest> {
 }
 
 fn compare() -> impl Strategy<Value = Compare> {
-    let result = prop_oneof![Just(CompareResult::Equal), Just(CompareResult::Less), Just(CompareResult::Unknown)];
+    let result = prop_oneof![
+        Just(CompareResult::Equal),
+        Just(CompareResult::Less),
+        Just(CompareResult::Unknown)
+    ];
     let operand = prop_oneof![
         any::<i64>().prop_map(Operand::Version),
         any::<i64>().prop_map(Operand::Create),
@@ -75,7 +108,11 @@ fn compare() -> impl Strategy<Value = Compare> {
         any::<i64>().prop_map(Operand::Lease),
         Just(Operand::Unknown),
     ];
-    (range(), result, operand).prop_map(|(range, result, operand)| Compare { range, result, operand })
+    (range(), result, operand).prop_map(|(range, result, operand)| Compare {
+        range,
+        result,
+        operand,
+    })
 }
 
 fn txn() -> impl Strategy<Value = TxnRequest> {
@@ -87,33 +124,49 @@ fn txn() -> impl Strategy<Value = TxnRequest> {
             delete().prop_map(Op::Delete),
             inner.prop_map(Op::Txn),
         ];
-        (vec(compare(), 0..3), vec(op.clone(), 0..3), vec(op, 0..3))
-            .prop_map(|(compares, success, failure)| TxnRequest { compares, success, failure })
+        (vec(compare(), 0..3), vec(op.clone(), 0..3), vec(op, 0..3)).prop_map(
+            |(compares, success, failure)| TxnRequest {
+                compares,
+                success,
+                failure,
+            },
+        )
     })
 }
 
 fn auth() -> impl Strategy<Value = AuthCommand> {
     let name = || ".{0,8}";
-    let access = prop_oneof![Just(Access::Read), Just(Access::Write), Just(Access::ReadWrite)];
+    let access = prop_oneof![
+        Just(Access::Read),
+        Just(Access::Write),
+        Just(Access::ReadWrite)
+    ];
     prop_oneof![
         Just(AuthCommand::Enable),
         Just(AuthCommand::Disable),
-        (name(), proptest::option::of(bytes())).prop_map(|(name, password)| AuthCommand::UserAdd { name, password }),
+        (name(), proptest::option::of(bytes()))
+            .prop_map(|(name, password)| AuthCommand::UserAdd { name, password }),
         name().prop_map(|name| AuthCommand::UserDelete { name }),
-        (name(), bytes()).prop_map(|(name, password)| AuthCommand::UserChangePassword { name, password }),
+        (name(), bytes())
+            .prop_map(|(name, password)| AuthCommand::UserChangePassword { name, password }),
         (name(), name()).prop_map(|(user, role)| AuthCommand::UserGrantRole { user, role }),
         (name(), name()).prop_map(|(user, role)| AuthCommand::UserRevokeRole { user, role }),
         name().prop_map(|name| AuthCommand::RoleAdd { name }),
         name().prop_map(|name| AuthCommand::RoleDelete { name }),
-        (name(), access, range()).prop_map(|(role, access, range)| AuthCommand::RoleGrantPermission {
-            role,
-            permission: Permission { access, range }
+        (name(), access, range()).prop_map(|(role, access, range)| {
+            AuthCommand::RoleGrantPermission {
+                role,
+                permission: Permission { access, range },
+            }
         }),
-        (name(), range()).prop_map(|(role, range)| AuthCommand::RoleRevokePermission { role, range }),
-        (name(), any::<[u8; 32]>(), any::<u64>()).prop_map(|(user, token, auth_revision)| AuthCommand::GrantToken {
-            user,
-            token: TokenDigest(token),
-            auth_revision
+        (name(), range())
+            .prop_map(|(role, range)| AuthCommand::RoleRevokePermission { role, range }),
+        (name(), any::<[u8; 32]>(), any::<u64>()).prop_map(|(user, token, auth_revision)| {
+            AuthCommand::GrantToken {
+                user,
+                token: TokenDigest(token),
+                auth_revision,
+            }
         }),
     ]
 }
@@ -129,46 +182,79 @@ fn quota() -> impl Strategy<Value = Quota> {
 }
 
 fn grant() -> impl Strategy<Value = Arc<Grant>> {
-    let part = (0u8..64, bytes()).prop_map(|(rights, prefix)| (RightSet::of_bits(rights).expect("six rights"), prefix));
+    let part = (0u8..64, bytes())
+        .prop_map(|(rights, prefix)| (RightSet::of_bits(rights).expect("six rights"), prefix));
     let parts = vec(part, 0..5).prop_map(|parts| Grant::new(parts).expect("little"));
-    let with_tenant =
-        |(grant, has_tenant): (Grant, bool)| if has_tenant { grant.of_tenant("issuer", "a") } else { grant };
-    (prop_oneof![Just(Grant::everything()), parts], any::<bool>()).prop_map(with_tenant).prop_map(Arc::new)
+    let with_tenant = |(grant, has_tenant): (Grant, bool)| {
+        if has_tenant {
+            grant.of_tenant("issuer", "a")
+        } else {
+            grant
+        }
+    };
+    (prop_oneof![Just(Grant::everything()), parts], any::<bool>())
+        .prop_map(with_tenant)
+        .prop_map(Arc::new)
 }
 
 fn cluster_note() -> impl Strategy<Value = ClusterNote> {
-    let removal = (".{0,8}", proptest::option::of(any::<u64>()))
-        .prop_map(|(name, member)| ClusterNote::Removal { name, member: member.map(MemberId::new) });
-    let succession = (any::<[u64; 4]>(), ".{0,8}").prop_map(|([cluster, term, index, time_ms], name)| {
-        let last = LogId { term: Term::new(term), index: LogIndex::new(index) };
-        ClusterNote::Succession(Succession { cluster: ClusterId::new(cluster), last, time_ms, name })
+    let removal = (".{0,8}", proptest::option::of(any::<u64>())).prop_map(|(name, member)| {
+        ClusterNote::Removal {
+            name,
+            member: member.map(MemberId::new),
+        }
     });
+    let succession =
+        (any::<[u64; 4]>(), ".{0,8}").prop_map(|([cluster, term, index, time_ms], name)| {
+            let last = LogId {
+                term: Term::new(term),
+                index: LogIndex::new(index),
+            };
+            ClusterNote::Succession(Succession {
+                cluster: ClusterId::new(cluster),
+                last,
+                time_ms,
+                name,
+            })
+        });
     prop_oneof![removal, succession]
 }
 
 fn proposal() -> impl Strategy<Value = Proposal> {
-    let checkpoint = any::<[i64; 2]>().prop_map(|[id, remaining]| LeaseCheckpoint { id: LeaseId::new(id), remaining });
+    let checkpoint = any::<[i64; 2]>().prop_map(|[id, remaining]| LeaseCheckpoint {
+        id: LeaseId::new(id),
+        remaining,
+    });
     let command = prop_oneof![
         put().prop_map(Command::Put),
         delete().prop_map(Command::Delete),
         txn().prop_map(Command::Txn),
-        any::<i64>().prop_map(|n| Command::Compact { revision: Revision::new(n) }),
+        any::<i64>().prop_map(|n| Command::Compact {
+            revision: Revision::new(n)
+        }),
         any::<(i64, i64, bool)>().prop_map(|(id, ttl, is_chosen)| Command::LeaseGrant {
             id: LeaseId::new(id),
             ttl,
             is_chosen
         }),
-        any::<[i64; 2]>().prop_map(|[id, ttl]| Command::LeaseTtl { id: LeaseId::new(id), ttl }),
-        any::<i64>().prop_map(|id| Command::LeaseRevoke { id: LeaseId::new(id) }),
+        any::<[i64; 2]>().prop_map(|[id, ttl]| Command::LeaseTtl {
+            id: LeaseId::new(id),
+            ttl
+        }),
+        any::<i64>().prop_map(|id| Command::LeaseRevoke {
+            id: LeaseId::new(id)
+        }),
         (any::<[i64; 2]>(), "[a-z]{0,4}").prop_map(|([id, stay], owner)| Command::LeaseExpire {
             id: LeaseId::new(id),
             stay: LeaseId::new(stay),
             owner
         }),
-        (any::<[i64; 2]>(), "[a-z]{0,4}").prop_map(|([id, remaining], owner)| Command::LeaseShorten {
-            id: LeaseId::new(id),
-            remaining,
-            owner
+        (any::<[i64; 2]>(), "[a-z]{0,4}").prop_map(|([id, remaining], owner)| {
+            Command::LeaseShorten {
+                id: LeaseId::new(id),
+                remaining,
+                owner,
+            }
         }),
         vec(checkpoint, 0..5).prop_map(Command::LeaseCheckpoint),
         bytes().prop_map(Command::Recipe),
@@ -180,17 +266,26 @@ fn proposal() -> impl Strategy<Value = Proposal> {
             .prop_map(|(namespace, quota)| Command::SetQuota(SetQuota { namespace, quota })),
         any::<u32>().prop_map(|level| Command::RaiseLevel(Level::new(level))),
     ];
-    let command = (proptest::option::of(bytes()), command).prop_map(|(guards, command)| match guards {
-        Some(guards) => Command::Guarded { guards, command: Box::new(command) },
-        None => command,
-    });
+    let command =
+        (proptest::option::of(bytes()), command).prop_map(|(guards, command)| match guards {
+            Some(guards) => Command::Guarded {
+                guards,
+                command: Box::new(command),
+            },
+            None => command,
+        });
     let grant = proptest::option::of(grant());
     (any::<[u64; 3]>(), ".{0,8}", grant, command).prop_map(
         |([id, proposed_at_ms, auth_revision], user, grant, command)| Proposal {
             has_turn: id % 2 == 0,
             id,
             proposed_at_ms,
-            identity: Identity { user, auth_revision, grant, user_tenant: None },
+            identity: Identity {
+                user,
+                auth_revision,
+                grant,
+                user_tenant: None,
+            },
             command,
         },
     )
@@ -230,22 +325,42 @@ proptest! {
 fn nested(depth: usize) -> Proposal {
     let mut txn = TxnRequest::default();
     for _ in 1..depth {
-        txn = TxnRequest { success: vec![Op::Txn(txn)], ..TxnRequest::default() };
+        txn = TxnRequest {
+            success: vec![Op::Txn(txn)],
+            ..TxnRequest::default()
+        };
     }
-    Proposal { has_turn: false, id: 1, proposed_at_ms: 0, identity: Identity::default(), command: Command::Txn(txn) }
+    Proposal {
+        has_turn: false,
+        id: 1,
+        proposed_at_ms: 0,
+        identity: Identity::default(),
+        command: Command::Txn(txn),
+    }
 }
 
 #[test]
 fn nesting_is_bounded() {
     assert!(Proposal::decode(nested(DEPTH_MAX).encode()).is_ok());
     let error = Proposal::decode(nested(DEPTH_MAX + 1).encode()).unwrap_err();
-    assert_eq!(error.to_string(), "malformed log entry: transactions nested too deeply");
+    assert_eq!(
+        error.to_string(),
+        "malformed log entry: transactions nested too deeply"
+    );
 }
 
 #[test]
 fn a_command_is_guarded_once() {
-    let guarded = |command| Command::Guarded { guards: "g".into(), command: Box::new(command) };
-    let twice = Proposal { command: guarded(guarded(Command::Compact { revision: Revision::FIRST })), ..nested(1) };
+    let guarded = |command| Command::Guarded {
+        guards: "g".into(),
+        command: Box::new(command),
+    };
+    let twice = Proposal {
+        command: guarded(guarded(Command::Compact {
+            revision: Revision::FIRST,
+        })),
+        ..nested(1)
+    };
     assert_eq!(
         Proposal::decode(twice.encode()).unwrap_err().to_string(),
         "malformed log entry: a command that is guarded twice"
@@ -262,35 +377,89 @@ fn a_false_count_asks_for_no_memory() {
 
 #[test]
 fn decoding_shares_memory() {
-    let put = PutRequest { key: "key".into(), value: vec![7; 100].into(), ..PutRequest::default() };
-    let proposal = Proposal { command: Command::Put(put), ..nested(1) };
+    let put = PutRequest {
+        key: "key".into(),
+        value: vec![7; 100].into(),
+        ..PutRequest::default()
+    };
+    let proposal = Proposal {
+        command: Command::Put(put),
+        ..nested(1)
+    };
     let encoded = proposal.encode();
-    let Command::Put(decoded) = Proposal::decode(encoded.clone()).unwrap().command else { panic!("a put") };
+    let Command::Put(decoded) = Proposal::decode(encoded.clone()).unwrap().command else {
+        panic!("a put")
+    };
     assert!(encoded.as_ptr_range().contains(&decoded.value.as_ptr()));
 }
 
 #[test]
 fn a_release_is_recognised_without_decoding() {
     let of = |identity: &Identity, command: Command| {
-        Proposal { has_turn: false, id: 1, proposed_at_ms: 2, identity: identity.clone(), command }.encode()
+        Proposal {
+            has_turn: false,
+            id: 1,
+            proposed_at_ms: 2,
+            identity: identity.clone(),
+            command,
+        }
+        .encode()
     };
     let is_three = |recipe: &[u8]| recipe == [3];
     let grant = Grant::new(vec![(RightSet::default(), "prefix".into())]).expect("little");
     let subject = Identity::of_subject("sub".to_owned(), Arc::new(grant));
-    for user in [&Identity::default(), &Identity::of_user("alice".to_owned(), 7), &subject] {
-        let revoke = of(user, Command::LeaseRevoke { id: LeaseId::new(6) });
+    for user in [
+        &Identity::default(),
+        &Identity::of_user("alice".to_owned(), 7),
+        &subject,
+    ] {
+        let revoke = of(
+            user,
+            Command::LeaseRevoke {
+                id: LeaseId::new(6),
+            },
+        );
         assert!(Proposal::is_release(&revoke, |_| false));
-        let checkpoint = LeaseCheckpoint { id: LeaseId::new(6), remaining: 0 };
-        assert!(Proposal::is_vital(&of(user, Command::LeaseCheckpoint(vec![checkpoint]))));
-        let login = AuthCommand::GrantToken { user: "bob".to_owned(), token: TokenDigest([7; 32]), auth_revision: 1 };
+        let checkpoint = LeaseCheckpoint {
+            id: LeaseId::new(6),
+            remaining: 0,
+        };
+        assert!(Proposal::is_vital(&of(
+            user,
+            Command::LeaseCheckpoint(vec![checkpoint])
+        )));
+        let login = AuthCommand::GrantToken {
+            user: "bob".to_owned(),
+            token: TokenDigest([7; 32]),
+            auth_revision: 1,
+        };
         assert!(Proposal::is_vital(&of(user, Command::Auth(login))));
-        assert!(!Proposal::is_vital(&revoke) && !Proposal::is_vital(&of(user, Command::Auth(AuthCommand::Enable))));
+        assert!(
+            !Proposal::is_vital(&revoke)
+                && !Proposal::is_vital(&of(user, Command::Auth(AuthCommand::Enable)))
+        );
         for cut in 0..revoke.len() {
-            assert!(!Proposal::is_release(&revoke[..cut.min(revoke.len() - 9)], |_| true), "cut at {cut}");
+            assert!(
+                !Proposal::is_release(&revoke[..cut.min(revoke.len() - 9)], |_| true),
+                "cut at {cut}"
+            );
         }
-        assert!(Proposal::is_release(&of(user, Command::Recipe(vec![3].into())), is_three));
-        assert!(!Proposal::is_release(&of(user, Command::Recipe(vec![4].into())), is_three));
-        let grant = of(user, Command::LeaseGrant { id: LeaseId::new(6), ttl: 6, is_chosen: false });
+        assert!(Proposal::is_release(
+            &of(user, Command::Recipe(vec![3].into())),
+            is_three
+        ));
+        assert!(!Proposal::is_release(
+            &of(user, Command::Recipe(vec![4].into())),
+            is_three
+        ));
+        let grant = of(
+            user,
+            Command::LeaseGrant {
+                id: LeaseId::new(6),
+                ttl: 6,
+                is_chosen: false,
+            },
+        );
         assert!(!Proposal::is_release(&grant, |_| true));
     }
 }
@@ -298,7 +467,10 @@ fn a_release_is_recognised_without_decoding() {
 /// A command has exactly one form, so that an entry has the same bytes on every member.
 #[test]
 fn the_end_of_a_downgrade_names_no_version() {
-    let proposal = Proposal { command: Command::Downgrade { target: None }, ..nested(1) };
+    let proposal = Proposal {
+        command: Command::Downgrade { target: None },
+        ..nested(1)
+    };
     let mut encoded = proposal.encode().to_vec();
     let length = encoded.len() - 4;
     encoded[length..].copy_from_slice(&1_u32.to_le_bytes());

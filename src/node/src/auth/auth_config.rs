@@ -17,7 +17,8 @@ const JWT_TTL: Duration = Duration::from_secs(300);
 /// Costs that bcrypt accepts, as powers of two.
 const BCRYPT_COSTS: std::ops::RangeInclusive<u32> = 4..=31;
 
-/// Settings of authentication. A command turns authentication on or off for the whole cluster, so that is no setting.
+/// Settings of authentication. A command turns authentication on or off for the whole cluster, so
+/// that is no setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthConfig {
     /// Kind of the tokens that members grant.
@@ -30,7 +31,11 @@ pub struct AuthConfig {
 
 impl Default for AuthConfig {
     fn default() -> Self {
-        Self { tokens: TokenKind::Simple, simple_ttl: SIMPLE_TTL, bcrypt_cost: BcryptCost::default() }
+        Self {
+            tokens: TokenKind::Simple,
+            simple_ttl: SIMPLE_TTL,
+            bcrypt_cost: BcryptCost::default(),
+        }
     }
 }
 
@@ -104,7 +109,8 @@ impl FromStr for BcryptCost {
 
     fn from_str(text: &str) -> Result<Self, AuthConfigError> {
         let cost = text.parse().ok().filter(|cost| BCRYPT_COSTS.contains(cost));
-        cost.map(Self).ok_or_else(|| AuthConfigError::BcryptCost(text.to_owned()))
+        cost.map(Self)
+            .ok_or_else(|| AuthConfigError::BcryptCost(text.to_owned()))
     }
 }
 
@@ -113,7 +119,9 @@ impl FromStr for TokenKind {
 
     /// Parses a value of etcd's `--auth-token`.
     fn from_str(text: &str) -> Result<Self, AuthConfigError> {
-        let (kind, options) = text.split_once(',').map_or((text, None), |(kind, options)| (kind, Some(options)));
+        let (kind, options) = text
+            .split_once(',')
+            .map_or((text, None), |(kind, options)| (kind, Some(options)));
         match (kind, options) {
             ("simple", None) => Ok(Self::Simple),
             ("jwt", options) => JwtConfig::parse(options.unwrap_or_default()).map(Self::Jwt),
@@ -139,9 +147,14 @@ impl JwtConfig {
                 return Err(unknown());
             }
         }
-        let algorithm = sign_method.ok_or(AuthConfigError::NoSignMethod).and_then(algorithm)?;
+        let algorithm = sign_method
+            .ok_or(AuthConfigError::NoSignMethod)
+            .and_then(algorithm)?;
         if is_symmetric(algorithm) && private_key.is_none() {
-            return Err(AuthConfigError::NoKey("HS256, HS384 or HS512", "priv-key, the file of the secret"));
+            return Err(AuthConfigError::NoKey(
+                "HS256, HS384 or HS512",
+                "priv-key, the file of the secret",
+            ));
         }
         if public_key.is_none() && private_key.is_none() {
             return Err(AuthConfigError::NoKey(
@@ -150,7 +163,9 @@ impl JwtConfig {
             ));
         }
         let seconds = |text| go_duration(text).ok().filter(|ttl| ttl.as_secs() > 0);
-        let ttl = ttl.map_or(Ok(JWT_TTL), |text| seconds(text).ok_or_else(|| AuthConfigError::Ttl(text.to_owned())))?;
+        let ttl = ttl.map_or(Ok(JWT_TTL), |text| {
+            seconds(text).ok_or_else(|| AuthConfigError::Ttl(text.to_owned()))
+        })?;
         Ok(Self {
             algorithm,
             public_key: public_key.map(PathBuf::from),
@@ -165,7 +180,8 @@ pub(crate) fn is_symmetric(algorithm: Algorithm) -> bool {
 }
 
 fn algorithm(name: &str) -> Result<Algorithm, AuthConfigError> {
-    name.parse().map_err(|_| AuthConfigError::UnknownSignMethod(name.to_owned()))
+    name.parse()
+        .map_err(|_| AuthConfigError::UnknownSignMethod(name.to_owned()))
 }
 
 #[cfg(test)]
@@ -183,12 +199,20 @@ mod tests {
     fn what_etcd_takes_is_taken() {
         assert_eq!("simple".parse(), Ok(TokenKind::Simple));
         let config = jwt("pub-key=/a.pem,priv-key=/b.pem,sign-method=RS256,ttl=10m").unwrap();
-        assert_eq!((config.algorithm, config.ttl), (Algorithm::RS256, Duration::from_secs(600)));
+        assert_eq!(
+            (config.algorithm, config.ttl),
+            (Algorithm::RS256, Duration::from_secs(600))
+        );
         assert_eq!(config.public_key, Some(PathBuf::from("/a.pem")));
         let config = jwt("priv-key=/secret,sign-method=HS512").unwrap();
         assert_eq!((config.algorithm, config.ttl), (Algorithm::HS512, JWT_TTL));
-        for method in ["RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"] {
-            assert!(jwt(&format!("sign-method={method},pub-key=/a")).is_ok(), "{method}");
+        for method in [
+            "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA",
+        ] {
+            assert!(
+                jwt(&format!("sign-method={method},pub-key=/a")).is_ok(),
+                "{method}"
+            );
         }
     }
 
@@ -196,18 +220,36 @@ mod tests {
     fn what_makes_no_sense_is_named() {
         use AuthConfigError as Error;
         for text in ["", "Simple", "simple,ttl=1m", "jwtt,sign-method=HS256"] {
-            assert_eq!(text.parse::<TokenKind>(), Err(Error::UnknownKind(text.to_owned())));
+            assert_eq!(
+                text.parse::<TokenKind>(),
+                Err(Error::UnknownKind(text.to_owned()))
+            );
         }
         assert_eq!("jwt".parse::<TokenKind>(), Err(Error::NoSignMethod));
         for method in ["none", "ES512", "hs256"] {
-            assert_eq!(jwt(&format!("sign-method={method}")), Err(Error::UnknownSignMethod(method.to_owned())));
+            assert_eq!(
+                jwt(&format!("sign-method={method}")),
+                Err(Error::UnknownSignMethod(method.to_owned()))
+            );
         }
         assert!(matches!(jwt("sign-method=RS256"), Err(Error::NoKey(..))));
-        assert!(matches!(jwt("sign-method=HS256,pub-key=/a"), Err(Error::NoKey(..))));
-        assert_eq!(jwt("sign-method=HS256,key=/a"), Err(Error::UnknownOption("key=/a".to_owned())));
-        assert_eq!(jwt("ttl=1m,ttl=1m"), Err(Error::UnknownOption("ttl=1m".to_owned())));
+        assert!(matches!(
+            jwt("sign-method=HS256,pub-key=/a"),
+            Err(Error::NoKey(..))
+        ));
+        assert_eq!(
+            jwt("sign-method=HS256,key=/a"),
+            Err(Error::UnknownOption("key=/a".to_owned()))
+        );
+        assert_eq!(
+            jwt("ttl=1m,ttl=1m"),
+            Err(Error::UnknownOption("ttl=1m".to_owned()))
+        );
         for ttl in ["5", "m", "0s", "1d", "-1m", "99999999999999999999h"] {
-            assert_eq!(jwt(&format!("sign-method=HS256,priv-key=/a,ttl={ttl}")), Err(Error::Ttl(ttl.to_owned())));
+            assert_eq!(
+                jwt(&format!("sign-method=HS256,priv-key=/a,ttl={ttl}")),
+                Err(Error::Ttl(ttl.to_owned()))
+            );
         }
     }
 
@@ -215,7 +257,10 @@ mod tests {
     fn costs_are_those_of_bcrypt() {
         assert_eq!("4".parse(), Ok(BcryptCost(4)));
         for cost in ["3", "32", "x", ""] {
-            assert_eq!(cost.parse::<BcryptCost>(), Err(AuthConfigError::BcryptCost(cost.to_owned())));
+            assert_eq!(
+                cost.parse::<BcryptCost>(),
+                Err(AuthConfigError::BcryptCost(cost.to_owned()))
+            );
         }
     }
 }

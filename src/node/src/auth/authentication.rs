@@ -30,26 +30,38 @@ pub(crate) enum Tokens {
 }
 
 impl Authentication {
-    /// Creates the checks and the table of simple tokens. That table must follow the log even if this member grants JSON Web Tokens. `applied`
-    /// is the index of the last applied entry.
+    /// Creates the checks and the table of simple tokens. That table must follow the log even if
+    /// this member grants JSON Web Tokens. `applied` is the index of the last applied entry.
     pub(crate) fn new(
         config: &Config,
         execution: Execution,
         applied: LogIndex,
         changes: latest::Receiver<Option<u64>>,
     ) -> Result<(Self, Arc<SimpleTokens>), JwtKeyError> {
-        let simple = Arc::new(SimpleTokens::new(config.auth.simple_ttl, config.election_timeout, applied));
+        let simple = Arc::new(SimpleTokens::new(
+            config.auth.simple_ttl,
+            config.election_timeout,
+            applied,
+        ));
         let tokens = match &config.auth.tokens {
             TokenKind::Simple => Tokens::Simple(Arc::clone(&simple)),
             TokenKind::Jwt(config) => Tokens::Jwt(Box::new(Jwt::load(config)?)),
         };
         let passwords = Passwords::new(config.auth.bcrypt_cost, execution);
-        Ok((Self { tokens, passwords, changes }, simple))
+        Ok((
+            Self {
+                tokens,
+                passwords,
+                changes,
+            },
+            simple,
+        ))
     }
 }
 
-/// Checks the rights to a read before it begins, and again if users or roles have changed meanwhile. Requests that wait and streams are older than
-/// the last change, so the present rights count.
+/// Checks the rights to a read before it begins, and again if users or roles have changed
+/// meanwhile. Requests that wait and streams are older than the last change, so the present rights
+/// count.
 pub(crate) struct ReadPermission<'r, F> {
     before: Arc<Auth>,
     identity: &'r Identity,
@@ -58,14 +70,26 @@ pub(crate) struct ReadPermission<'r, F> {
 
 impl<'r, F: Fn(&Rights) -> Result<(), Rejection>> ReadPermission<'r, F> {
     /// Refuses a caller that lacks the rights that `needed` checks.
-    pub(crate) fn check(before: Arc<Auth>, identity: &'r Identity, needed: F) -> Result<Self, Rejection> {
+    pub(crate) fn check(
+        before: Arc<Auth>,
+        identity: &'r Identity,
+        needed: F,
+    ) -> Result<Self, Rejection> {
         before.present_rights(identity).and_then(&needed)?;
-        Ok(Self { before, identity, needed })
+        Ok(Self {
+            before,
+            identity,
+            needed,
+        })
     }
 
     /// Refuses a caller that has lost these rights during the read.
     pub(crate) fn check_again(self, now: &Auth) -> Result<(), Rejection> {
         let is_same = now.revision() == self.before.revision();
-        if is_same { Ok(()) } else { now.present_rights(self.identity).and_then(self.needed) }
+        if is_same {
+            Ok(())
+        } else {
+            now.present_rights(self.identity).and_then(self.needed)
+        }
     }
 }

@@ -1,5 +1,6 @@
-//! JSON Web Tokens. A token contains its user, its expiry, and a revision of the auth store. After any change of users or roles, it gives no
-//! access to keys. Only the configured algorithm is accepted.
+//! JSON Web Tokens. A token contains its user, its expiry, and a revision of the auth store. After
+//! any change of users or roles, it gives no access to keys. Only the configured algorithm is
+//! accepted.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -62,9 +63,20 @@ impl Jwt {
     /// Reads the keys.
     pub(crate) fn load(config: &JwtConfig) -> Result<Self, JwtKeyError> {
         let algorithm = config.algorithm;
-        let private = config.private_key.as_deref().map(|path| Ok((path, read(path)?))).transpose()?;
-        let public = config.public_key.as_deref().map(|path| Ok((path, read(path)?))).transpose()?;
-        let signing = private.as_ref().map(|(path, text)| signing_key(algorithm, path, text)).transpose()?;
+        let private = config
+            .private_key
+            .as_deref()
+            .map(|path| Ok((path, read(path)?)))
+            .transpose()?;
+        let public = config
+            .public_key
+            .as_deref()
+            .map(|path| Ok((path, read(path)?)))
+            .transpose()?;
+        let signing = private
+            .as_ref()
+            .map(|(path, text)| signing_key(algorithm, path, text))
+            .transpose()?;
         let verifying = match (&public, &private) {
             (_, Some((_, secret))) if is_symmetric(algorithm) => DecodingKey::from_secret(secret),
             (Some((path, text)), _) => verifying_key(algorithm, path, text)?,
@@ -75,26 +87,48 @@ impl Jwt {
         validation.leeway = 0;
         validation.validate_aud = false;
         validation.set_required_spec_claims(&["exp"]);
-        let jwt =
-            Self { algorithm, verifying, signing, validation, ttl: config.ttl, verified: VerifiedTokens::default() };
+        let jwt = Self {
+            algorithm,
+            verifying,
+            signing,
+            validation,
+            ttl: config.ttl,
+            verified: VerifiedTokens::default(),
+        };
         jwt.check_pair()?;
         Ok(jwt)
     }
 
     /// Refuses a pair that does not match: later only clients would notice it.
     fn check_pair(&self) -> Result<(), JwtKeyError> {
-        let Some(token) = self.sign("", 0, u64::from(u32::MAX)) else { return Ok(()) };
+        let Some(token) = self.sign("", 0, u64::from(u32::MAX)) else {
+            return Ok(());
+        };
         self.identity(&token).map(drop).ok_or(JwtKeyError::Pair)
     }
 
-    /// Signs a token for `user` at `now_ms`, in milliseconds since 1970. Returns `None` if this member only checks tokens.
+    /// Signs a token for `user` at `now_ms`, in milliseconds since 1970. Returns `None` if this
+    /// member only checks tokens.
     pub(crate) fn token(&self, user: &str, auth_revision: u64, now_ms: u64) -> Option<String> {
-        self.sign(user, auth_revision, (now_ms / 1000).saturating_add(self.ttl.as_secs()))
+        self.sign(
+            user,
+            auth_revision,
+            (now_ms / 1000).saturating_add(self.ttl.as_secs()),
+        )
     }
 
     fn sign(&self, user: &str, revision: u64, exp: u64) -> Option<String> {
-        let claims = Claims { username: user.to_owned(), revision, exp };
-        jwt::encode(&Header::new(self.algorithm), &claims, self.signing.as_ref()?).ok()
+        let claims = Claims {
+            username: user.to_owned(),
+            revision,
+            exp,
+        };
+        jwt::encode(
+            &Header::new(self.algorithm),
+            &claims,
+            self.signing.as_ref()?,
+        )
+        .ok()
     }
 
     /// Returns the user of a token that is in the cache.
@@ -110,19 +144,25 @@ impl Jwt {
         }
         let decoded = jwt::decode::<Claims>(token, &self.verifying, &self.validation).ok()?;
         let identity = Identity::of_user(decoded.claims.username, decoded.claims.revision);
-        self.verified.add(token, identity.clone(), decoded.claims.exp, now);
+        self.verified
+            .add(token, identity.clone(), decoded.claims.exp, now);
         Some(identity)
     }
 }
 
 impl std::fmt::Debug for Jwt {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Jwt").field("algorithm", &self.algorithm).finish_non_exhaustive()
+        f.debug_struct("Jwt")
+            .field("algorithm", &self.algorithm)
+            .finish_non_exhaustive()
     }
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, JwtKeyError> {
-    std::fs::read(path).map_err(|source| JwtKeyError::File { path: path.to_owned(), source })
+    std::fs::read(path).map_err(|source| JwtKeyError::File {
+        path: path.to_owned(),
+        source,
+    })
 }
 
 fn signing_key(algorithm: Algorithm, path: &Path, text: &[u8]) -> Result<EncodingKey, JwtKeyError> {
@@ -135,7 +175,11 @@ fn signing_key(algorithm: Algorithm, path: &Path, text: &[u8]) -> Result<Encodin
     key.map_err(|source| unusable(algorithm, path, source))
 }
 
-fn verifying_key(algorithm: Algorithm, path: &Path, text: &[u8]) -> Result<DecodingKey, JwtKeyError> {
+fn verifying_key(
+    algorithm: Algorithm,
+    path: &Path,
+    text: &[u8],
+) -> Result<DecodingKey, JwtKeyError> {
     let key = match algorithm.family() {
         AlgorithmFamily::Hmac => Ok(DecodingKey::from_secret(text)),
         AlgorithmFamily::Rsa => DecodingKey::from_rsa_pem(text),
@@ -145,14 +189,23 @@ fn verifying_key(algorithm: Algorithm, path: &Path, text: &[u8]) -> Result<Decod
     key.map_err(|source| unusable(algorithm, path, source))
 }
 
-/// Returns the public key for the private key `signing`, which was read from `path`. Like etcd, this needs no `pub-key` beside a `priv-key`.
-fn public_half(algorithm: Algorithm, path: &Path, signing: Option<&EncodingKey>) -> Result<DecodingKey, JwtKeyError> {
+/// Returns the public key for the private key `signing`, which was read from `path`. Like etcd,
+/// this needs no `pub-key` beside a `priv-key`.
+fn public_half(
+    algorithm: Algorithm,
+    path: &Path,
+    signing: Option<&EncodingKey>,
+) -> Result<DecodingKey, JwtKeyError> {
     let signing = signing.expect("a private key was read from the path");
     jwt::verifying_half(signing, algorithm).map_err(|source| unusable(algorithm, path, source))
 }
 
 fn unusable(algorithm: Algorithm, path: &Path, source: jwt::errors::Error) -> JwtKeyError {
-    JwtKeyError::Key { path: path.to_owned(), algorithm: format!("{algorithm:?}"), source }
+    JwtKeyError::Key {
+        path: path.to_owned(),
+        algorithm: format!("{algorithm:?}"),
+        source,
+    }
 }
 
 #[cfg(test)]

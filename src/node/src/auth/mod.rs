@@ -1,6 +1,8 @@
-//! Users, roles and permissions for the API: authenticates requests, checks rights, and changes users and roles.
+//! Users, roles and permissions for the API: authenticates requests, checks rights, and changes
+//! users and roles.
 //!
-//! Decisions about users and roles are made in the log (`state`). This module turns a token into a user and a password into a hash.
+//! Decisions about users and roles are made in the log (`state`). This module turns a token into a
+//! user and a password into a hash.
 
 pub(crate) mod auth_config;
 pub(crate) mod authentication;
@@ -15,7 +17,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::beside_other_tasks;
-use model::{AuthCommand, Command, Identity, KeyRange, LeaseId, Permission, ROOT, Rejection, Revision, Right, Rights};
+use model::{
+    AuthCommand, Command, Identity, KeyRange, LeaseId, Permission, ROOT, Rejection, Revision,
+    Right, Rights,
+};
 use recipes::names::notified_session;
 use state::{Auth, DataSize, User};
 use tokio::time::timeout;
@@ -36,31 +41,44 @@ impl AccessControl<'_> {
     /// [`Rejection::InvalidAuthToken`].
     pub async fn identify(self, token: Option<&str>) -> Result<Identity, Rejection> {
         let auth = self.current();
-        let Some(token) = token.filter(|_| auth.is_enabled()) else { return Ok(Identity::default()) };
+        let Some(token) = token.filter(|_| auth.is_enabled()) else {
+            return Ok(Identity::default());
+        };
         let identity = match &self.handle.inner().authentication.tokens {
             Tokens::Jwt(jwt) => jwt.identity(token),
             Tokens::Simple(tokens) => tokens.user(token).await.and_then(|(user, login)| {
                 // The table of tokens gets a new password later than the users do.
                 let auth = self.current();
-                auth.is_login_current(&user, login).then(|| Identity::of_user(user, auth.revision()))
+                auth.is_login_current(&user, login)
+                    .then(|| Identity::of_user(user, auth.revision()))
             }),
         };
         let identity = identity.ok_or(Rejection::InvalidAuthToken)?;
-        // A member that is ahead has signed this token. Here, its name may still belong to a deleted user.
-        if self.revision().is_some_and(|known| known < identity.auth_revision) && !self.catch_up().await {
+        // A member that is ahead has signed this token. Here, its name may still belong to a
+        // deleted user.
+        if self
+            .revision()
+            .is_some_and(|known| known < identity.auth_revision)
+            && !self.catch_up().await
+        {
             return Err(Rejection::InvalidAuthToken);
         }
         Ok(self.with_tenant(identity))
     }
 
-    /// Names the tenant of a user. The name changes with the password, and when a new user takes the user's name. So the requests and the
-    /// connections of earlier logins use up no limit of the present ones.
+    /// Names the tenant of a user. The name changes with the password, and when a new user takes
+    /// the user's name. So the requests and the connections of earlier logins use up no limit of
+    /// the present ones.
     fn with_tenant(self, identity: Identity) -> Identity {
-        let since = self.current().logins_since(&identity.user).filter(|since| *since <= identity.auth_revision);
+        let since = self
+            .current()
+            .logins_since(&identity.user)
+            .filter(|since| *since <= identity.auth_revision);
         identity.with_logins_since(since.unwrap_or_default())
     }
 
-    /// The user of a token that this member already knows. Does not wait and verifies no signature. Use it for limits, never to grant access.
+    /// The user of a token that this member already knows. Does not wait and verifies no signature.
+    /// Use it for limits, never to grant access.
     #[must_use]
     pub fn cached_user(self, token: &str) -> Option<Identity> {
         let identity = match &self.handle.inner().authentication.tokens {
@@ -70,8 +88,8 @@ impl AccessControl<'_> {
         identity.map(|identity| self.with_tenant(identity))
     }
 
-    /// Runs a check of the local state. If the check refuses a user, this member catches up and runs it once more, because another member may
-    /// have granted the right a moment ago.
+    /// Runs a check of the local state. If the check refuses a user, this member catches up and
+    /// runs it once more, because another member may have granted the right a moment ago.
     ///
     /// # Errors
     ///
@@ -90,7 +108,11 @@ impl AccessControl<'_> {
     }
 
     /// Checks the rights to a command before its proposal. The member catches up before it refuses.
-    pub(crate) async fn permit_command(self, identity: &Identity, command: &model::Command) -> Result<(), Rejection> {
+    pub(crate) async fn permit_command(
+        self,
+        identity: &Identity,
+        command: &model::Command,
+    ) -> Result<(), Rejection> {
         let reader = &self.handle.context().reader;
         if !self.is_enabled() || reader.permit(identity, command).is_ok() {
             return Ok(());
@@ -99,32 +121,51 @@ impl AccessControl<'_> {
         reader.permit(identity, command)
     }
 
-    /// Catches up, and then refuses every identity except root. An operation needs this if it changes the cluster and the log does not check
-    /// its caller. A member that cannot catch up refuses all callers, unless the leader confirms that authentication is off.
+    /// Catches up, and then refuses every identity except root. An operation needs this if it
+    /// changes the cluster and the log does not check its caller. A member that cannot catch up
+    /// refuses all callers, unless the leader confirms that authentication is off.
     ///
     /// # Errors
     ///
-    /// As [`Self::permit_root`]; [`Unavailable::NoLeader`] if this member cannot confirm the rights.
+    /// As [`Self::permit_root`]; [`Unavailable::NoLeader`] if this member cannot confirm the
+    /// rights.
     pub async fn confirm_root(self, identity: &Identity) -> Result<(), Error> {
         let is_confirmed = self.catch_up().await || self.is_off_at_leader().await;
         self.permit_root(identity)?;
-        if is_confirmed { Ok(()) } else { Err(Unavailable::NoLeader.into()) }
+        if is_confirmed {
+            Ok(())
+        } else {
+            Err(Unavailable::NoLeader.into())
+        }
     }
 
-    /// Whether authentication is off here and at the leader. A member with a wrong peer URL gets no entries, but it can still ask this.
+    /// Whether authentication is off here and at the leader. A member with a wrong peer URL gets no
+    /// entries, but it can still ask this.
     async fn is_off_at_leader(self) -> bool {
-        // The leader answers an anonymous keepalive only while authentication is off. This keepalive renews no lease.
+        // The leader answers an anonymous keepalive only while authentication is off. This
+        // keepalive renews no lease.
         !self.is_enabled()
-            && Box::pin(self.handle.leases().keep_alive_for(&Identity::default(), LeaseId::NONE)).await.is_ok()
+            && Box::pin(
+                self.handle
+                    .leases()
+                    .keep_alive_for(&Identity::default(), LeaseId::NONE),
+            )
+            .await
+            .is_ok()
     }
 
-    /// Waits for all acknowledged changes. Returns false if it gives up, as it does without a quorum.
+    /// Waits for all acknowledged changes. Returns false if it gives up, as it does without a
+    /// quorum.
     async fn catch_up(self) -> bool {
         // On the heap, because few requests need this large future.
-        matches!(Box::pin(timeout(CATCH_UP_MAX, self.handle.confirm_reads())).await, Ok(Ok(_)))
+        matches!(
+            Box::pin(timeout(CATCH_UP_MAX, self.handle.confirm_reads())).await,
+            Ok(Ok(_))
+        )
     }
 
-    /// Identifies the user of a verified certificate by its common name. The identity is anonymous while authentication is off.
+    /// Identifies the user of a verified certificate by its common name. The identity is anonymous
+    /// while authentication is off.
     #[must_use]
     pub fn identify_certificate(self, common_name: &str) -> Identity {
         let auth = self.current();
@@ -150,15 +191,16 @@ impl AccessControl<'_> {
         self.current().permit_root(identity)
     }
 
-    /// Refuses a JSON Web Token from before the last change of users or roles, as etcd does. Call it at the start of a request. All later
-    /// checks use the present rights of the user.
+    /// Refuses a JSON Web Token from before the last change of users or roles, as etcd does. Call
+    /// it at the start of a request. All later checks use the present rights of the user.
     ///
     /// # Errors
     ///
     /// [`Rejection::AuthOldRevision`]; as [`Self::permit_user`].
     pub fn permit_login(self, identity: &Identity) -> Result<(), Rejection> {
         let auth = self.current();
-        let is_old = auth.is_enabled() && identity.is_user() && identity.auth_revision < auth.revision();
+        let is_old =
+            auth.is_enabled() && identity.is_user() && identity.auth_revision < auth.revision();
         if is_old && matches!(self.handle.inner().authentication.tokens, Tokens::Jwt(_)) {
             return Err(Rejection::AuthOldRevision);
         }
@@ -183,33 +225,47 @@ impl AccessControl<'_> {
     /// Whether the access token of an identity has expired or was withdrawn.
     #[must_use]
     pub fn has_expired(self, identity: &Identity) -> bool {
-        let expires_at_ms = identity.grant.as_ref().and_then(|grant| grant.expires_at_ms());
+        let expires_at_ms = identity
+            .grant
+            .as_ref()
+            .and_then(|grant| grant.expires_at_ms());
         expires_at_ms.is_some_and(|end| end <= self.handle.wall_clock_ms())
     }
 
     /// Whether the issuer has withdrawn the key of an identity's access token.
     pub(crate) fn is_withdrawn(identity: &Identity) -> bool {
-        identity.grant.as_ref().and_then(|grant| grant.expires_at_ms()) == Some(0)
+        identity
+            .grant
+            .as_ref()
+            .and_then(|grant| grant.expires_at_ms())
+            == Some(0)
     }
 
-    /// Whether only the time of an access token is over. Its subject has lost no right, and may come back with the next token.
+    /// Whether only the time of an access token is over. Its subject has lost no right, and may
+    /// come back with the next token.
     pub(crate) fn has_merely_expired(self, identity: &Identity) -> bool {
         self.has_expired(identity) && !Self::is_withdrawn(identity)
     }
 
-    /// Whether the client of a stream may still read its range, regardless of the time of its authentication.
+    /// Whether the client of a stream may still read its range, regardless of the time of its
+    /// authentication.
     #[must_use]
     pub fn may_still_read(self, identity: &Identity, range: &KeyRange) -> bool {
-        self.current().present_rights(identity).is_ok_and(|rights| rights.may(Right::Read, range).is_ok())
+        self.current()
+            .present_rights(identity)
+            .is_ok_and(|rights| rights.may(Right::Read, range).is_ok())
     }
 
     /// Refuses a client that may not read all keys of a range.
     ///
     /// # Errors
     ///
-    /// [`Rejection::UserNameEmpty`], [`Rejection::InvalidAuthToken`], [`Rejection::PermissionDenied`].
+    /// [`Rejection::UserNameEmpty`], [`Rejection::InvalidAuthToken`],
+    /// [`Rejection::PermissionDenied`].
     pub fn permit_read(self, identity: &Identity, range: &KeyRange) -> Result<(), Rejection> {
-        self.current().present_rights(identity)?.may(Right::Read, range)
+        self.current()
+            .present_rights(identity)?
+            .may(Right::Read, range)
     }
 
     /// Refuses a client that does not have this right for any key of a range.
@@ -217,33 +273,52 @@ impl AccessControl<'_> {
     /// # Errors
     ///
     /// As [`Self::permit_read`].
-    pub fn permit_some(self, identity: &Identity, right: Right, range: &KeyRange) -> Result<(), Rejection> {
-        self.current().present_rights(identity)?.may_with_some(right, range)
+    pub fn permit_some(
+        self,
+        identity: &Identity,
+        right: Right,
+        range: &KeyRange,
+    ) -> Result<(), Rejection> {
+        self.current()
+            .present_rights(identity)?
+            .may_with_some(right, range)
     }
 
-    /// Lists the leases for a client, without the leases that have no keys and belong to other clients.
+    /// Lists the leases for a client, without the leases that have no keys and belong to other
+    /// clients.
     ///
     /// # Errors
     ///
     /// As [`Self::permit_read`], if the client may not read all attached keys.
     pub fn leases_for(self, identity: &Identity) -> Result<Vec<LeaseId>, Rejection> {
-        let (auth, leases) = (self.current(), self.handle.leases());
+        let auth = self.current();
+        let leases = self.handle.leases();
         let rights = auth.present_rights(identity)?;
         if rights.is_all() {
             return Ok(leases.list());
         }
         let reader = &self.handle.context().reader;
         let may_list = |id| {
-            let of_keys = |keys: &BTreeSet<Bytes>| (!keys.is_empty()).then(|| may_list_keys(rights, id, keys));
-            let is_own = || leases.info(id).is_some_and(|info| info.owner.is_empty() || identity.owns(&info.owner));
-            let checked = reader.look_at_lease_keys(id, of_keys).flatten().or_else(|| is_own().then_some(Ok(())));
+            let of_keys = |keys: &BTreeSet<Bytes>| {
+                (!keys.is_empty()).then(|| may_list_keys(rights, id, keys))
+            };
+            let is_own = || {
+                leases
+                    .info(id)
+                    .is_some_and(|info| info.owner.is_empty() || identity.owns(&info.owner))
+            };
+            let checked = reader
+                .look_at_lease_keys(id, of_keys)
+                .flatten()
+                .or_else(|| is_own().then_some(Ok(())));
             checked.map(|checked| checked.map(|()| id))
         };
         beside_other_tasks(|| leases.list().into_iter().filter_map(may_list).collect())
     }
 
-    /// Refuses to renew a lease of the cluster, or one that the caller may not end. The caller needs no right to the notices of a
-    /// session or to the leaderships of its candidacies, because other clients attach them.
+    /// Refuses to renew a lease of the cluster, or one that the caller may not end. The caller
+    /// needs no right to the notices of a session or to the leaderships of its candidacies, because
+    /// other clients attach them.
     ///
     /// # Errors
     ///
@@ -252,9 +327,10 @@ impl AccessControl<'_> {
         self.permit_renewal_by(&self.current(), identity, lease)
     }
 
-    /// Whether a client could end a lease by its claim, with the users and roles that [`Self::if_enabled`] returned earlier. Unless the
-    /// claim `is_new`, the client must own the lease: the owner can attach keys later that other clients may not delete. A client
-    /// without a login owns no lease.
+    /// Whether a client could end a lease by its claim, with the users and roles that
+    /// [`Self::if_enabled`] returned earlier. Unless the claim `is_new`, the client must own the
+    /// lease: the owner can attach keys later that other clients may not delete. A client without a
+    /// login owns no lease.
     pub(crate) fn could_end(
         self,
         earlier: Option<Arc<Auth>>,
@@ -262,12 +338,25 @@ impl AccessControl<'_> {
         lease: LeaseId,
         is_new: bool,
     ) -> bool {
-        let is_owner = || self.handle.leases().info(lease).is_some_and(|info| identity.owns(&info.owner));
-        earlier.map_or(is_new, |auth| (is_new || is_owner()) && self.permit_renewal_by(&auth, identity, lease).is_ok())
+        let is_owner = || {
+            self.handle
+                .leases()
+                .info(lease)
+                .is_some_and(|info| identity.owns(&info.owner))
+        };
+        earlier.map_or(is_new, |auth| {
+            (is_new || is_owner()) && self.permit_renewal_by(&auth, identity, lease).is_ok()
+        })
     }
 
-    fn permit_renewal_by(self, auth: &Auth, identity: &Identity, lease: LeaseId) -> Result<(), Rejection> {
-        // A waiting request renews the lease during its whole wait, so it may have authenticated before a change.
+    fn permit_renewal_by(
+        self,
+        auth: &Auth,
+        identity: &Identity,
+        lease: LeaseId,
+    ) -> Result<(), Rejection> {
+        // A waiting request renews the lease during its whole wait, so it may have authenticated
+        // before a change.
         let rights = auth.present_rights(identity)?;
         if lease.is_of_the_cluster() {
             return Err(Rejection::PermissionDenied);
@@ -277,9 +366,14 @@ impl AccessControl<'_> {
         }
         let reader = &self.handle.context().reader;
         let permit = || reader.permit_renewal(lease, identity, rights);
-        // The check of a large lease can take a millisecond, and one request can cause thousands of checks.
+        // The check of a large lease can take a millisecond, and one request can cause thousands of
+        // checks.
         let is_large = reader.size_on_lease(lease).weight() > DataSize::SMALL_LEASE_WEIGHT_MAX;
-        if is_large { beside_other_tasks(permit) } else { permit() }
+        if is_large {
+            beside_other_tasks(permit)
+        } else {
+            permit()
+        }
     }
 
     /// Users and roles in the local state.
@@ -293,12 +387,14 @@ impl AccessControl<'_> {
         self.is_enabled().then(|| self.current())
     }
 
-    /// Checks a password and creates a token. For an unknown user, the answer and its duration are those of a wrong password.
+    /// Checks a password and creates a token. For an unknown user, the answer and its duration are
+    /// those of a wrong password.
     ///
     /// # Errors
     ///
-    /// [`Rejection::AuthNotEnabled`], [`Rejection::AuthFailed`], [`Rejection::PasswordNotWanted`]; [`Error::VerifyOnly`] on a member
-    /// that has no key to sign with; [`Rejection::AuthOldRevision`] if the password changed during the check; see [`Error`].
+    /// [`Rejection::AuthNotEnabled`], [`Rejection::AuthFailed`], [`Rejection::PasswordNotWanted`];
+    /// [`Error::VerifyOnly`] on a member that has no key to sign with;
+    /// [`Rejection::AuthOldRevision`] if the password changed during the check; see [`Error`].
     pub async fn authenticate(
         self,
         user: String,
@@ -311,7 +407,12 @@ impl AccessControl<'_> {
     }
 
     /// Checks a password. Returns the revision of the auth store at which it was valid.
-    async fn check_password(self, user: &str, password: String, priority: LoginPriority) -> Result<u64, Error> {
+    async fn check_password(
+        self,
+        user: &str,
+        password: String,
+        priority: LoginPriority,
+    ) -> Result<u64, Error> {
         let auth = self.current();
         if !auth.is_enabled() {
             return Err(Rejection::AuthNotEnabled.into());
@@ -320,25 +421,48 @@ impl AccessControl<'_> {
         if known.is_some_and(|user| user.password().is_none()) {
             return Err(Rejection::PasswordNotWanted.into());
         }
-        // Hashes keep their cost when `--bcrypt-cost` changes. So the check for an unknown user takes a stored hash too.
-        let hash = known.map_or_else(|| auth.decoy_password(user), User::password).cloned();
-        self.handle.inner().authentication.passwords.check(password, hash, priority).await?;
-        known.map(|_| auth.revision()).ok_or(Rejection::AuthFailed.into())
+        // Hashes keep their cost when `--bcrypt-cost` changes. So the check for an unknown user
+        // takes a stored hash too.
+        let hash = known
+            .map_or_else(|| auth.decoy_password(user), User::password)
+            .cloned();
+        self.handle
+            .inner()
+            .authentication
+            .passwords
+            .check(password, hash, priority)
+            .await?;
+        known
+            .map(|_| auth.revision())
+            .ok_or(Rejection::AuthFailed.into())
     }
 
     async fn new_token(self, user: &str, auth_revision: u64) -> Result<(Revision, String), Error> {
         match &self.handle.inner().authentication.tokens {
             Tokens::Jwt(jwt) => {
                 let token = jwt
-                    .token(user, auth_revision, self.handle.context().proposer.wall_clock_ms())
+                    .token(
+                        user,
+                        auth_revision,
+                        self.handle.context().proposer.wall_clock_ms(),
+                    )
                     .ok_or(Error::VerifyOnly)?;
                 Ok((self.handle.revision(), token))
             }
             Tokens::Simple(_) => {
                 let letters = simple_tokens::letters();
                 let token = simple_tokens::digest(&letters);
-                let grant = AuthCommand::GrantToken { user: user.to_owned(), token, auth_revision };
-                let (index, revision) = self.handle.context().proposer.propose_as_cluster(Command::Auth(grant)).await?;
+                let grant = AuthCommand::GrantToken {
+                    user: user.to_owned(),
+                    token,
+                    auth_revision,
+                };
+                let (index, revision) = self
+                    .handle
+                    .context()
+                    .proposer
+                    .propose_as_cluster(Command::Auth(grant))
+                    .await?;
                 Ok((revision, simple_tokens::token(&letters, index)))
             }
         }
@@ -351,7 +475,11 @@ impl AccessControl<'_> {
     /// A rejection of [`AuthCommand`]; see [`Error`].
     pub async fn change(self, identity: Identity, command: AuthCommand) -> Result<Revision, Error> {
         command.check()?;
-        Ok(self.handle.propose(identity, Command::Auth(command)).await?.0)
+        Ok(self
+            .handle
+            .propose(identity, Command::Auth(command))
+            .await?
+            .0)
     }
 
     /// The hash of a new password.
@@ -360,7 +488,12 @@ impl AccessControl<'_> {
     ///
     /// [`Error::PasswordTooLong`]; [`Unavailable::TooManyRequests`].
     pub async fn hash_password(self, password: String) -> Result<Bytes, Error> {
-        self.handle.inner().authentication.passwords.hash(password).await
+        self.handle
+            .inner()
+            .authentication
+            .passwords
+            .hash(password)
+            .await
     }
 
     /// Users and roles, no older than this call. Only root may read all of them.
@@ -393,15 +526,25 @@ impl AccessControl<'_> {
     /// # Errors
     ///
     /// [`Rejection::RoleNotFound`]; as [`Self::permit_root`]; see [`Error`].
-    pub async fn role_permissions(self, identity: &Identity, name: &str) -> Result<Vec<Permission>, Error> {
+    pub async fn role_permissions(
+        self,
+        identity: &Identity,
+        name: &str,
+    ) -> Result<Vec<Permission>, Error> {
         let auth = self.fresh_auth(identity).await?;
-        if !auth.user(&identity.user).is_some_and(|user| user.has_role(name)) {
+        if !auth
+            .user(&identity.user)
+            .is_some_and(|user| user.has_role(name))
+        {
             auth.permit_root(identity)?;
         }
         let role = auth.role(name).ok_or(Rejection::RoleNotFound)?;
         if name == ROOT {
             let range = KeyRange::From(Bytes::new());
-            return Ok(vec![Permission { access: model::Access::ReadWrite, range }]);
+            return Ok(vec![Permission {
+                access: model::Access::ReadWrite,
+                range,
+            }]);
         }
         Ok(role.permissions().collect())
     }
@@ -415,8 +558,18 @@ impl AccessControl<'_> {
     }
 }
 
-/// Checks the right to read all keys of a lease. For the notice to a session, the right to the session's record decides.
-pub(crate) fn may_list_keys(rights: &Rights, lease: LeaseId, keys: &BTreeSet<Bytes>) -> Result<(), Rejection> {
-    let is_notice = |key: &Bytes| notified_session(key, lease).is_some_and(|record| keys.contains(&record));
-    if rights.beyond(&[Right::Read], keys, |_| {}).all(is_notice) { Ok(()) } else { Err(Rejection::PermissionDenied) }
+/// Checks the right to read all keys of a lease. For the notice to a session, the right to the
+/// session's record decides.
+pub(crate) fn may_list_keys(
+    rights: &Rights,
+    lease: LeaseId,
+    keys: &BTreeSet<Bytes>,
+) -> Result<(), Rejection> {
+    let is_notice =
+        |key: &Bytes| notified_session(key, lease).is_some_and(|record| keys.contains(&record));
+    if rights.beyond(&[Right::Read], keys, |_| {}).all(is_notice) {
+        Ok(())
+    } else {
+        Err(Rejection::PermissionDenied)
+    }
 }

@@ -1,7 +1,7 @@
 //! Simple tokens: random letters, and the index of the log entry that granted them.
 //!
-//! The log grants them, so every member has every token. Each member expires a token by its own clock, after the last use on that member.
-//! Memory holds digests only.
+//! The log grants them, so every member has every token. Each member expires a token by its own
+//! clock, after the last use on that member. Memory holds digests only.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -54,7 +54,9 @@ struct Granted {
 /// Returns random letters for a new token.
 pub(crate) fn letters() -> String {
     let mut random = rand::rng();
-    (0..LETTERS).map(|_| char::from(ALPHABET[random.random_range(0..ALPHABET.len())])).collect()
+    (0..LETTERS)
+        .map(|_| char::from(ALPHABET[random.random_range(0..ALPHABET.len())]))
+        .collect()
 }
 
 /// Returns the digest of a token with these letters.
@@ -68,7 +70,8 @@ pub(crate) fn token(letters: &str, index: LogIndex) -> String {
 }
 
 impl SimpleTokens {
-    /// Creates an empty table. Tokens that were granted up to `applied` are invalid. A token expires `ttl` after its last use.
+    /// Creates an empty table. Tokens that were granted up to `applied` are invalid. A token
+    /// expires `ttl` after its last use.
     pub(crate) fn new(ttl: Duration, patience: Duration, applied: LogIndex) -> Self {
         Self {
             ttl,
@@ -86,7 +89,8 @@ impl SimpleTokens {
             self.change(change);
         }
         // A waiting request registers before it reads `known`, so it cannot miss this.
-        self.known.store(batch.applied.index.get(), Ordering::SeqCst);
+        self.known
+            .store(batch.applied.index.get(), Ordering::SeqCst);
         self.progress.notify_waiters();
     }
 
@@ -98,7 +102,12 @@ impl SimpleTokens {
     fn change(&self, change: &AuthChange) {
         let mut table = self.table.write();
         match change {
-            AuthChange::TokenGranted { user, token, index, auth_revision } => {
+            AuthChange::TokenGranted {
+                user,
+                token,
+                index,
+                auth_revision,
+            } => {
                 let now = self.now();
                 if now >= table.swept + SWEEP_INTERVAL {
                     table.swept = now;
@@ -112,13 +121,15 @@ impl SimpleTokens {
                 };
                 table.tokens.insert(*token, granted);
             }
-            AuthChange::TokensRevoked { user } => table.tokens.retain(|_, granted| granted.user != *user),
+            AuthChange::TokensRevoked { user } => {
+                table.tokens.retain(|_, granted| granted.user != *user)
+            }
             AuthChange::AllTokensRevoked => table.tokens.clear(),
         }
     }
 
-    /// Returns the user of a token and the revision of its login, or `None` if the token is unknown or expired. If this member is behind, waits
-    /// for the entry that granted the token.
+    /// Returns the user of a token and the revision of its login, or `None` if the token is unknown
+    /// or expired. If this member is behind, waits for the entry that granted the token.
     pub(crate) async fn user(&self, token: &str) -> Option<(String, u64)> {
         let (letters, index) = token.split_once('.')?;
         let index = index.parse().ok().filter(|_| letters.len() == LETTERS)?;
@@ -135,12 +146,24 @@ impl SimpleTokens {
         Some((granted.user.clone(), granted.auth_revision))
     }
 
-    /// Returns the user of a token that is in the table. Does not wait, and does not count as a use.
+    /// Returns the user of a token that is in the table. Does not wait, and does not count as a
+    /// use.
     pub(crate) fn cached_user(&self, token: &str) -> Option<Identity> {
-        let digest = digest(token.split_once('.').filter(|(letters, _)| letters.len() == LETTERS)?.0);
+        let digest = digest(
+            token
+                .split_once('.')
+                .filter(|(letters, _)| letters.len() == LETTERS)?
+                .0,
+        );
         let table = self.table.read();
-        let granted = table.tokens.get(&digest).filter(|granted| self.lives(granted))?;
-        Some(Identity::of_user(granted.user.clone(), granted.auth_revision))
+        let granted = table
+            .tokens
+            .get(&digest)
+            .filter(|granted| self.lives(granted))?;
+        Some(Identity::of_user(
+            granted.user.clone(),
+            granted.auth_revision,
+        ))
     }
 
     async fn reached(&self, index: u64) {
@@ -178,7 +201,10 @@ mod tests {
 
     fn batch(index: u64, auth: Vec<AuthChange>) -> AppliedBatch {
         AppliedBatch {
-            applied: LogId { index: LogIndex::new(index), ..LogId::default() },
+            applied: LogId {
+                index: LogIndex::new(index),
+                ..LogId::default()
+            },
             revision: Revision::FIRST,
             compact_revision: Revision::ZERO,
             changes: Vec::new(),
@@ -229,7 +255,12 @@ mod tests {
         });
         assert_eq!(user, Some(("u".to_owned(), 3)));
         let began = Instant::now();
-        assert_eq!(tokens.user(&super::token(&letters, LogIndex::new(u64::MAX))).await, None);
+        assert_eq!(
+            tokens
+                .user(&super::token(&letters, LogIndex::new(u64::MAX)))
+                .await,
+            None
+        );
         assert_eq!(began.elapsed(), Duration::from_secs(1), "but not for ever");
     }
 
@@ -238,9 +269,16 @@ mod tests {
         let tokens = tokens();
         let letters = letters();
         tokens.applied(&batch(7, vec![granted("u", &letters, 7)]));
-        for wrong in
-            ["", ".", ".7", "abc.7", &letters, &format!("{letters}."), &format!("{letters}.6"), "ABCDEFGHIJKLMNOP.7"]
-        {
+        for wrong in [
+            "",
+            ".",
+            ".7",
+            "abc.7",
+            &letters,
+            &format!("{letters}."),
+            &format!("{letters}.6"),
+            "ABCDEFGHIJKLMNOP.7",
+        ] {
             assert_eq!(tokens.user(wrong).await, None, "{wrong:?}");
         }
         assert_ne!(super::letters(), letters);
@@ -251,10 +289,23 @@ mod tests {
     async fn tokens_go_with_their_user_and_with_authentication() {
         let tokens = tokens();
         let [one, other] = [letters(), letters()];
-        tokens.applied(&batch(8, vec![granted("u", &one, 7), granted("v", &other, 8)]));
-        tokens.applied(&batch(9, vec![AuthChange::TokensRevoked { user: "u".to_owned() }]));
+        tokens.applied(&batch(
+            8,
+            vec![granted("u", &one, 7), granted("v", &other, 8)],
+        ));
+        tokens.applied(&batch(
+            9,
+            vec![AuthChange::TokensRevoked {
+                user: "u".to_owned(),
+            }],
+        ));
         assert_eq!(tokens.user(&token(&one, LogIndex::new(7))).await, None);
-        assert!(tokens.user(&token(&other, LogIndex::new(8))).await.is_some());
+        assert!(
+            tokens
+                .user(&token(&other, LogIndex::new(8)))
+                .await
+                .is_some()
+        );
         tokens.applied(&batch(10, vec![AuthChange::AllTokensRevoked]));
         assert_eq!(tokens.user(&token(&other, LogIndex::new(8))).await, None);
     }

@@ -1,5 +1,6 @@
-//! Cache of verified JSON Web Tokens. A client sends the same token with every request, and checking a signature takes longer than answering
-//! most requests. The cache holds digests, and a bounded number of them.
+//! Cache of verified JSON Web Tokens. A client sends the same token with every request, and
+//! checking a signature takes longer than answering most requests. The cache holds digests, and a
+//! bounded number of them.
 
 use std::collections::HashMap;
 
@@ -8,7 +9,8 @@ use parking_lot::RwLock;
 
 use crate::auth::simple_tokens::digest;
 
-/// Maximum number of tokens in the cache. At this limit, a new token removes the expired ones, or all if none has expired.
+/// Maximum number of tokens in the cache. At this limit, a new token removes the expired ones, or
+/// all if none has expired.
 const TOKENS_MAX: usize = 10_000;
 
 /// Verified tokens by their digests.
@@ -23,11 +25,15 @@ struct Verified {
 }
 
 impl VerifiedTokens {
-    /// Returns the identity of `token` at `now`, in seconds since 1970. Returns `None` if the token is not in the cache or has expired.
+    /// Returns the identity of `token` at `now`, in seconds since 1970. Returns `None` if the token
+    /// is not in the cache or has expired.
     pub(crate) fn identity(&self, token: &str, now: u64) -> Option<Identity> {
         let digest = digest(token);
         let table = self.0.read();
-        table.get(&digest).filter(|verified| verified.exp >= now).map(|verified| verified.identity.clone())
+        table
+            .get(&digest)
+            .filter(|verified| verified.exp >= now)
+            .map(|verified| verified.identity.clone())
     }
 
     /// Adds the `token` of `identity`, valid until `exp`.
@@ -66,7 +72,12 @@ mod tests {
     fn those_that_ran_out_make_room_and_then_all() {
         let tokens = VerifiedTokens::default();
         for number in 0..TOKENS_MAX {
-            tokens.add(&number.to_string(), identity("u"), if number == 0 { 100 } else { 20 }, 10);
+            tokens.add(
+                &number.to_string(),
+                identity("u"),
+                if number == 0 { 100 } else { 20 },
+                10,
+            );
         }
         tokens.add("one more", identity("u"), 100, 50);
         assert_eq!(tokens.0.read().len(), 2);

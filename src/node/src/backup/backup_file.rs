@@ -9,7 +9,8 @@
 //! checksum = SHA-256 of all before it                 integers are big-endian
 //! ```
 //!
-//! Pieces have their own checksums, and the last piece is marked (`state`). An unknown format number is refused.
+//! Pieces have their own checksums, and the last piece is marked (`state`). An unknown format
+//! number is refused.
 
 use std::io::{self, Read};
 
@@ -22,7 +23,8 @@ use thiserror::Error;
 const MAGIC: &[u8; 8] = b"quorsnap";
 const FORMAT: u32 = 2;
 
-/// Largest piece in bytes: small enough for the message limit of any gRPC client, large enough for few of them.
+/// Largest piece in bytes: small enough for the message limit of any gRPC client, large enough for
+/// few of them.
 const CHUNK_BYTES_MAX: usize = 256 * 1024;
 
 /// Largest compressed piece in bytes.
@@ -41,7 +43,9 @@ pub enum BackupError {
     #[error("it cannot be read: {0}")]
     Io(#[from] io::Error),
     /// It is no backup of this program.
-    #[error("it is not a snapshot of this program; `quorate import etcd-snapshot` takes those of etcd")]
+    #[error(
+        "it is not a snapshot of this program; `quorate import etcd-snapshot` takes those of etcd"
+    )]
     Foreign,
     /// It was written by another version.
     #[error("it has format {found}, this version reads format {FORMAT}")]
@@ -86,7 +90,8 @@ enum Stage {
 }
 
 impl Encoder {
-    /// Returns the next part. The first call takes no piece. The next calls take one piece each, and the last two take none.
+    /// Returns the next part. The first call takes no piece. The next calls take one piece each,
+    /// and the last two take none.
     pub(crate) fn part(&mut self, piece: Option<&[u8]>) -> Bytes {
         match (&self.stage, piece) {
             (Stage::Start, _) => {
@@ -126,7 +131,9 @@ impl Encoder {
     fn frame(&mut self, piece: &[u8]) -> Bytes {
         let compressed = block::compress(piece);
         let mut part = BytesMut::with_capacity(4 + compressed.len());
-        part.put_u32(u32::try_from(compressed.len()).expect("a piece is no larger than was asked for"));
+        part.put_u32(
+            u32::try_from(compressed.len()).expect("a piece is no larger than was asked for"),
+        );
         part.put_slice(&compressed);
         self.put(part)
     }
@@ -150,7 +157,11 @@ pub(crate) struct Decoder<R> {
 impl<R: Read> Decoder<R> {
     /// Reads the magic and the format number.
     pub(crate) fn new(input: R) -> Result<Self, BackupError> {
-        let mut decoder = Self { input, hash: Sha256::new(), read: 0 };
+        let mut decoder = Self {
+            input,
+            hash: Sha256::new(),
+            read: 0,
+        };
         let magic = decoder.array::<8>().map_err(|error| match error {
             BackupError::Cut => BackupError::Foreign,
             other => other,
@@ -176,10 +187,15 @@ impl<R: Read> Decoder<R> {
         let mut compressed = vec![0; length];
         self.fill(&mut compressed)?;
         let piece = block::decompress(&compressed, CHUNK_BYTES_MAX);
-        Ok(Some(piece.map_err(|_invalid| BackupError::Damaged("a piece is not valid LZ4"))?.into()))
+        Ok(Some(
+            piece
+                .map_err(|_invalid| BackupError::Damaged("a piece is not valid LZ4"))?
+                .into(),
+        ))
     }
 
-    /// Reads and checks the end of the file, after the last piece. Returns the checksum and the length of the file.
+    /// Reads and checks the end of the file, after the last piece. Returns the checksum and the
+    /// length of the file.
     pub(crate) fn finish(mut self) -> Result<([u8; CHECKSUM_BYTES], u64), BackupError> {
         let mut padding = vec![0; padding(self.read)];
         self.fill(&mut padding)?;
@@ -204,10 +220,12 @@ impl<R: Read> Decoder<R> {
     }
 
     fn fill(&mut self, bytes: &mut [u8]) -> Result<(), BackupError> {
-        self.input.read_exact(bytes).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => BackupError::Cut,
-            _ => BackupError::Io(error),
-        })?;
+        self.input
+            .read_exact(bytes)
+            .map_err(|error| match error.kind() {
+                io::ErrorKind::UnexpectedEof => BackupError::Cut,
+                _ => BackupError::Io(error),
+            })?;
         self.hash.update(&*bytes);
         self.read += bytes.len() as u64;
         Ok(())
@@ -219,4 +237,7 @@ fn padding(length: u64) -> usize {
     usize::try_from(length.next_multiple_of(BLOCK_BYTES) - length).expect("less than a block")
 }
 
-const _: () = assert!(FRAME_BYTES_MAX < u32::MAX as usize, "the length of a piece has four bytes");
+const _: () = assert!(
+    FRAME_BYTES_MAX < u32::MAX as usize,
+    "the length of a piece has four bytes"
+);

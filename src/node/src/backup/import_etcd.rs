@@ -1,7 +1,9 @@
-//! Import from etcd, without a running member: makes the data directory of a new cluster's member from a snapshot of etcd.
+//! Import from etcd, without a running member: makes the data directory of a new cluster's member
+//! from a snapshot of etcd.
 //!
-//! Keys keep their revisions and versions, leases their ids and keys, users their passwords and roles. Authentication stays on if it was on.
-//! History begins where etcd has compacted it. Alarms are not imported, because they name members that no longer exist. Memory holds the whole
+//! Keys keep their revisions and versions, leases their ids and keys, users their passwords and
+//! roles. Authentication stays on if it was on. History begins where etcd has compacted it. Alarms
+//! are not imported, because they name members that no longer exist. Memory holds the whole
 //! snapshot.
 
 use std::fs;
@@ -10,7 +12,8 @@ use std::path::Path;
 use bolt::{BoltError, EtcdAccess, EtcdAuth, EtcdEvent, EtcdSnapshot};
 use bytes::Bytes;
 use model::{
-    Access, Event, EventKind, KEY_BYTES_MAX, KeyRange, KeyValue, LeaseId, LogId, LogIndex, Permission, Revision, Term,
+    Access, Event, EventKind, KEY_BYTES_MAX, KeyRange, KeyValue, LeaseId, LogId, LogIndex,
+    Permission, Revision, Term,
 };
 use state::{Fault, Rebuild};
 
@@ -38,20 +41,28 @@ pub struct EtcdImported {
     pub is_auth_enabled: bool,
 }
 
-/// Creates a data directory from a snapshot of etcd: a file of `etcdctl snapshot save`, or a copy of a member's `db`. Blocks on the disk.
+/// Creates a data directory from a snapshot of etcd: a file of `etcdctl snapshot save`, or a copy
+/// of a member's `db`. Blocks on the disk.
 ///
 /// # Errors
 ///
-/// [`RestoreError::Etcd`] when the snapshot cannot be used; as [`restore`](crate::restore). Nothing is left behind.
+/// [`RestoreError::Etcd`] when the snapshot cannot be used; as [`restore`](crate::restore). Nothing
+/// is left behind.
 pub fn import_etcd(file: &Path, config: &RestoreConfig) -> Result<EtcdImported, RestoreError> {
     let founding = check(config)?;
-    let refused = |reason: String| RestoreError::Etcd { path: file.to_owned(), reason };
+    let refused = |reason: String| RestoreError::Etcd {
+        path: file.to_owned(),
+        reason,
+    };
     let content = fs::read(file).map_err(|error| refused(format!("it cannot be read: {error}")))?;
     let unusable = |error: BoltError| refused(error.to_string());
     let snapshot = EtcdSnapshot::open(Bytes::from(content)).map_err(unusable)?;
     let auth = snapshot.auth().map_err(unusable)?;
     let (term, index) = snapshot.applied().map_err(unusable)?;
-    let last = LogId { term: Term::new(term.max(1)), index: LogIndex::new(index.max(1)) };
+    let last = LogId {
+        term: Term::new(term.max(1)),
+        index: LogIndex::new(index.max(1)),
+    };
     let compact_revision = Revision::new(snapshot.compact_revision().map_err(unusable)?);
     let leases = snapshot.leases().map_err(unusable)?;
     let mut rebuild = Rebuild::new(compact_revision);
@@ -62,7 +73,9 @@ pub fn import_etcd(file: &Path, config: &RestoreConfig) -> Result<EtcdImported, 
     for event in snapshot.events().map_err(unusable)? {
         let sub = event.sub;
         let event = translate(event).map_err(refused)?;
-        rebuild.event(event, sub).map_err(|fault| refused(fault.to_string()))?;
+        rebuild
+            .event(event, sub)
+            .map_err(|fault| refused(fault.to_string()))?;
     }
     let imported = EtcdImported {
         revision: rebuild.revision(),
@@ -97,13 +110,22 @@ fn add_auth(rebuild: &mut Rebuild, auth: &EtcdAuth) -> Result<(), Fault> {
         rebuild.role(&role.name, permissions)?;
     }
     for user in &auth.users {
-        rebuild.user(&user.name, user.password.clone(), user.roles.iter().cloned().collect())?;
+        rebuild.user(
+            &user.name,
+            user.password.clone(),
+            user.roles.iter().cloned().collect(),
+        )?;
     }
     Ok(())
 }
 
 fn translate(event: EtcdEvent) -> Result<Event, String> {
-    let EtcdEvent { revision, sub: _, is_delete, kv } = event;
+    let EtcdEvent {
+        revision,
+        sub: _,
+        is_delete,
+        kv,
+    } = event;
     // Length in the store, where a zero byte takes two bytes.
     let length = kv.key.len() + kv.key.iter().filter(|byte| **byte == 0).count();
     if length > KEY_BYTES_MAX {
@@ -114,8 +136,16 @@ fn translate(event: EtcdEvent) -> Result<Event, String> {
     }
     let mod_revision = Revision::new(revision);
     if is_delete {
-        let kv = KeyValue { key: kv.key, mod_revision, ..KeyValue::default() };
-        return Ok(Event { kind: EventKind::Delete, kv, previous: None });
+        let kv = KeyValue {
+            key: kv.key,
+            mod_revision,
+            ..KeyValue::default()
+        };
+        return Ok(Event {
+            kind: EventKind::Delete,
+            kv,
+            previous: None,
+        });
     }
     let kv = KeyValue {
         key: kv.key,
@@ -125,5 +155,9 @@ fn translate(event: EtcdEvent) -> Result<Event, String> {
         version: kv.version,
         lease: LeaseId::new(kv.lease),
     };
-    Ok(Event { kind: EventKind::Put, kv, previous: None })
+    Ok(Event {
+        kind: EventKind::Put,
+        kv,
+        previous: None,
+    })
 }

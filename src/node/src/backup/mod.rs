@@ -1,7 +1,8 @@
 //! Backup of a running member: its present state as one file, in parts.
 //!
-//! The state is flushed first, then read from a view of the store. Later writes are not in the backup and do not wait for it. Memory holds
-//! little more than two parts: one thread reads the next piece while another one compresses the last. Dropping the backup ends it.
+//! The state is flushed first, then read from a view of the store. Later writes are not in the
+//! backup and do not wait for it. Memory holds little more than two parts: one thread reads the
+//! next piece while another one compresses the last. Dropping the backup ends it.
 
 pub(crate) mod backup_file;
 pub(crate) mod import_etcd;
@@ -44,21 +45,38 @@ impl Maintenance<'_> {
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_root`](crate::AccessControl::permit_root); [`Unavailable::Stopped`]; [`Error::Fault`] when the store cannot be read.
+    /// As [`AccessControl::permit_root`](crate::AccessControl::permit_root);
+    /// [`Unavailable::Stopped`]; [`Error::Fault`] when the store cannot be read.
     pub async fn backup(self, identity: &Identity) -> Result<Backup, Error> {
-        let (context, mut permission) = (self.handle.context(), self.handle.auth().watch_permission(identity));
+        let context = self.handle.context();
+        let mut permission = self.handle.auth().watch_permission(identity);
         permission.check(is_root)?;
-        context.consensus.flush().await.map_err(|_stopped| Unavailable::Stopped)?;
+        context
+            .consensus
+            .flush()
+            .await
+            .map_err(|_stopped| Unavailable::Stopped)?;
         let export = context.reader.export().map_err(state::ReadError::from)?;
         let bytes_estimate = export.bytes_estimate();
         tracing::info!(last = ?export.applied(), bytes_estimate, "a backup begins");
         let work = Some((pieces(export), Encoder::default()));
-        Ok(Backup { work, piece: None, permission, execution: context.execution.clone(), bytes_estimate, sent: 0 })
+        Ok(Backup {
+            work,
+            piece: None,
+            permission,
+            execution: context.execution.clone(),
+            bytes_estimate,
+            sent: 0,
+        })
     }
 }
 
 fn is_root(rights: &Rights) -> Result<(), Rejection> {
-    if rights.is_all() { Ok(()) } else { Err(Rejection::PermissionDenied) }
+    if rights.is_all() {
+        Ok(())
+    } else {
+        Err(Rejection::PermissionDenied)
+    }
 }
 
 impl Backup {
@@ -68,12 +86,16 @@ impl Backup {
     ///
     /// As [`Maintenance::backup`]. No part follows an error.
     pub async fn next(&mut self) -> Result<Option<BackupPart>, Error> {
-        let Some((mut pieces, mut encoder)) = self.work.take() else { return Ok(None) };
+        let Some((mut pieces, mut encoder)) = self.work.take() else {
+            return Ok(None);
+        };
         // A backup can take hours. Meanwhile its client can lose the right to it.
         self.permission.check(is_root)?;
         let piece = self.piece.take();
         let reading = self.execution.blocking(move || (pieces.next(), pieces));
-        let encoding = self.execution.blocking(move || (encoder.part(piece.as_deref()), encoder));
+        let encoding = self
+            .execution
+            .blocking(move || (encoder.part(piece.as_deref()), encoder));
         let both = try_join(reading, encoding).await;
         let ((read, pieces), (bytes, encoder)) = both.map_err(|_stopped| Unavailable::Stopped)?;
         self.piece = read.transpose().map_err(state::ReadError::from)?;
@@ -82,7 +104,9 @@ impl Backup {
         let remaining = if encoder.is_done() {
             0
         } else {
-            self.bytes_estimate.saturating_sub(self.sent).max(CHECKSUM_BYTES as u64)
+            self.bytes_estimate
+                .saturating_sub(self.sent)
+                .max(CHECKSUM_BYTES as u64)
         };
         self.work = (!encoder.is_done()).then_some((pieces, encoder));
         Ok(Some(BackupPart { bytes, remaining }))
@@ -91,6 +115,8 @@ impl Backup {
 
 impl std::fmt::Debug for Backup {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Backup").field("sent", &self.sent).finish_non_exhaustive()
+        f.debug_struct("Backup")
+            .field("sent", &self.sent)
+            .finish_non_exhaustive()
     }
 }

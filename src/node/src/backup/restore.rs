@@ -1,7 +1,9 @@
-//! Disaster recovery, without a running member: makes the data directory of a new cluster's member from a backup.
+//! Disaster recovery, without a running member: makes the data directory of a new cluster's member
+//! from a backup.
 //!
-//! Each first member of that cluster is restored from the same backup, with its own name and the same list of members, and then started with the
-//! same flags. The directory is created under another name and renamed at the end, so it is complete or missing.
+//! Each first member of that cluster is restored from the same backup, with its own name and the
+//! same list of members, and then started with the same flags. The directory is created under
+//! another name and renamed at the end, so it is complete or missing.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -32,7 +34,8 @@ const ASIDE: &str = "restoring";
 pub struct RestoreConfig {
     /// Its data directory, which must be missing or empty.
     pub data_dir: PathBuf,
-    /// Directory of its log, if that is outside of the data directory. It must be missing or empty too.
+    /// Directory of its log, if that is outside of the data directory. It must be missing or empty
+    /// too.
     pub wal_dir: Option<PathBuf>,
     /// Name of the member.
     pub name: String,
@@ -40,7 +43,8 @@ pub struct RestoreConfig {
     pub peer_urls: Vec<String>,
     /// The first members of the new cluster, this one among them.
     pub initial_cluster: InitialCluster,
-    /// Increase of the revision, so that revisions that clients saw after the backup do not return with other changes.
+    /// Increase of the revision, so that revisions that clients saw after the backup do not return
+    /// with other changes.
     pub bump: Option<RevisionBump>,
 }
 
@@ -105,7 +109,10 @@ pub struct BackupStatus {
 ///
 /// [`RestoreError::Backup`].
 pub fn inspect(file: &Path) -> Result<BackupStatus, RestoreError> {
-    survey(file).map_err(|source| RestoreError::Backup { path: file.to_owned(), source })
+    survey(file).map_err(|source| RestoreError::Backup {
+        path: file.to_owned(),
+        source,
+    })
 }
 
 fn survey(file: &Path) -> Result<BackupStatus, BackupError> {
@@ -114,10 +121,24 @@ fn survey(file: &Path) -> Result<BackupStatus, BackupError> {
     while let Some(piece) = backup.piece()? {
         survey.read(&piece)?;
     }
-    let SnapshotSummary { applied, revision, compact_revision, keys } = survey.finish()?;
+    let SnapshotSummary {
+        applied,
+        revision,
+        compact_revision,
+        keys,
+    } = survey.finish()?;
     let (checksum, bytes) = backup.finish()?;
-    let last = applied.ok_or(BackupError::Damaged("nothing was ever applied to its state"))?;
-    Ok(BackupStatus { checksum, last, revision, compact_revision, keys, bytes })
+    let last = applied.ok_or(BackupError::Damaged(
+        "nothing was ever applied to its state",
+    ))?;
+    Ok(BackupStatus {
+        checksum,
+        last,
+        revision,
+        compact_revision,
+        keys,
+        bytes,
+    })
 }
 
 /// Checks a backup, then creates a data directory from it. Blocks on the disk.
@@ -128,7 +149,10 @@ fn survey(file: &Path) -> Result<BackupStatus, BackupError> {
 pub fn restore(file: &Path, config: &RestoreConfig) -> Result<BackupStatus, RestoreError> {
     let founding = check(config)?;
     let status = inspect(file)?;
-    let unreadable = |source| RestoreError::Backup { path: file.to_owned(), source };
+    let unreadable = |source| RestoreError::Backup {
+        path: file.to_owned(),
+        source,
+    };
     make(config, founding, status.last, |restoration| {
         let input = File::open(file).map_err(|error| unreadable(error.into()))?;
         let mut backup = Decoder::new(BufReader::new(input)).map_err(unreadable)?;
@@ -142,8 +166,14 @@ pub fn restore(file: &Path, config: &RestoreConfig) -> Result<BackupStatus, Rest
 
 /// Returns the identity of the restored member. Refuses a directory that is in use.
 pub(crate) fn check(config: &RestoreConfig) -> Result<Bootstrap, RestoreError> {
-    for path in [Some(&config.data_dir), config.wal_dir.as_ref()].into_iter().flatten() {
-        let failed = |source| RestoreError::DataDir { path: path.clone(), source };
+    for path in [Some(&config.data_dir), config.wal_dir.as_ref()]
+        .into_iter()
+        .flatten()
+    {
+        let failed = |source| RestoreError::DataDir {
+            path: path.clone(),
+            source,
+        };
         if path.exists() && (!path.is_dir() || !entries(path).map_err(failed)?.is_empty()) {
             return Err(RestoreError::Exists(path.clone()));
         }
@@ -151,10 +181,15 @@ pub(crate) fn check(config: &RestoreConfig) -> Result<Bootstrap, RestoreError> {
     Ok(derive(config)?)
 }
 
-/// Derives the ids of the new cluster and of this member. Each member is restored separately, maybe on another machine, so all ids follow from the
-/// list of members.
+/// Derives the ids of the new cluster and of this member. Each member is restored separately, maybe
+/// on another machine, so all ids follow from the list of members.
 fn derive(config: &RestoreConfig) -> Result<Bootstrap, BootstrapError> {
-    let RestoreConfig { name, peer_urls, initial_cluster: InitialCluster { members, token, .. }, .. } = config;
+    let RestoreConfig {
+        name,
+        peer_urls,
+        initial_cluster: InitialCluster { members, token, .. },
+        ..
+    } = config;
     if !check_list(name, peer_urls, &config.initial_cluster)? {
         return Err(BootstrapError::NotListed(name.clone()));
     }
@@ -163,13 +198,22 @@ fn derive(config: &RestoreConfig) -> Result<Bootstrap, BootstrapError> {
         peer_urls: sorted(urls),
         ..MemberInfo::default()
     };
-    let members: BTreeMap<_, _> =
-        members.iter().map(|(name, urls)| (member_id(urls, token), info(name, urls))).collect();
+    let members: BTreeMap<_, _> = members
+        .iter()
+        .map(|(name, urls)| (member_id(urls, token), info(name, urls)))
+        .collect();
     let ids: Vec<_> = members.keys().copied().collect();
-    Ok(Bootstrap { identity: Owner { cluster: cluster_id(&ids), member: member_id(peer_urls, token) }, members })
+    Ok(Bootstrap {
+        identity: Owner {
+            cluster: cluster_id(&ids),
+            member: member_id(peer_urls, token),
+        },
+        members,
+    })
 }
 
-/// Creates the data directory of a member. `write` writes its state, which includes the entries up to `last`.
+/// Creates the data directory of a member. `write` writes its state, which includes the entries up
+/// to `last`.
 pub(crate) fn make(
     config: &RestoreConfig,
     founding: Bootstrap,
@@ -177,11 +221,20 @@ pub(crate) fn make(
     write: impl FnOnce(&mut Restoration) -> Result<(), RestoreError>,
 ) -> Result<(), RestoreError> {
     let data_dir = &config.data_dir;
-    let failed = |source| RestoreError::DataDir { path: data_dir.clone(), source };
-    // An existing directory may be a mounted volume, which can be neither replaced nor filled by renaming from outside.
-    let aside = if data_dir.exists() { data_dir.join(ASIDE) } else { data_dir.with_added_extension(ASIDE) };
+    let failed = |source| RestoreError::DataDir {
+        path: data_dir.clone(),
+        source,
+    };
+    // An existing directory may be a mounted volume, which can be neither replaced nor filled by
+    // renaming from outside.
+    let aside = if data_dir.exists() {
+        data_dir.join(ASIDE)
+    } else {
+        data_dir.with_added_extension(ASIDE)
+    };
     remove(&aside).map_err(failed)?;
-    let made = make_at(&aside, config, founding, last, write).and_then(|()| put(&aside, data_dir).map_err(failed));
+    let made = make_at(&aside, config, founding, last, write)
+        .and_then(|()| put(&aside, data_dir).map_err(failed));
     if made.is_err() {
         // The first failure explains more than one of the clean-up.
         let _ = remove(&aside);
@@ -197,13 +250,23 @@ fn make_at(
     last: LogId,
     write: impl FnOnce(&mut Restoration) -> Result<(), RestoreError>,
 ) -> Result<(), RestoreError> {
-    let failed = |source| RestoreError::DataDir { path: aside.to_owned(), source };
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(aside).map_err(failed)?;
+    let failed = |source| RestoreError::DataDir {
+        path: aside.to_owned(),
+        source,
+    };
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(aside)
+        .map_err(failed)?;
     if let Some(wal_dir) = &config.wal_dir {
         log_dir::link_dir(&aside.join(LOG), wal_dir, log_dir::CURRENT).map_err(failed)?;
     }
     let place = FjallPlace::at(aside.join(STATE)).map_err(consensus::Error::State)?;
-    let Bootstrap { mut identity, members } = founding;
+    let Bootstrap {
+        mut identity,
+        members,
+    } = founding;
     // Members with different backups are different clusters, which do not mix their data.
     identity.cluster = ClusterId::new(identity.cluster.get() ^ last.index.get().rotate_left(32));
     let mut restoration = Restoration::new(identity, &members, last, config.bump, Arc::new(place))?;
@@ -216,7 +279,9 @@ fn put(aside: &Path, data_dir: &Path) -> io::Result<()> {
     File::open(aside)?.sync_all()?;
     if !aside.starts_with(data_dir) {
         fs::rename(aside, data_dir)?;
-        let parent = data_dir.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let parent = data_dir
+            .parent()
+            .filter(|parent| !parent.as_os_str().is_empty());
         return File::open(parent.unwrap_or(Path::new(".")))?.sync_all();
     }
     let mut names = entries(aside)?;
@@ -230,10 +295,16 @@ fn put(aside: &Path, data_dir: &Path) -> io::Result<()> {
     File::open(data_dir)?.sync_all()
 }
 
-/// Returns the names of the entries in a directory, except those of an empty file system and of an interrupted restore.
+/// Returns the names of the entries in a directory, except those of an empty file system and of an
+/// interrupted restore.
 fn entries(path: &Path) -> io::Result<Vec<OsString>> {
-    let names = fs::read_dir(path)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
-    Ok(names.into_iter().filter(|name| name != "lost+found" && name != ASIDE).collect())
+    let names = fs::read_dir(path)?
+        .map(|entry| Ok(entry?.file_name()))
+        .collect::<io::Result<Vec<_>>>()?;
+    Ok(names
+        .into_iter()
+        .filter(|name| name != "lost+found" && name != ASIDE)
+        .collect())
 }
 
 fn remove(aside: &Path) -> io::Result<()> {
@@ -247,7 +318,11 @@ fn remove(aside: &Path) -> io::Result<()> {
 fn clear(path: &Path) -> io::Result<()> {
     for name in entries(path)? {
         let path = path.join(name);
-        if path.is_dir() { fs::remove_dir_all(path)? } else { fs::remove_file(path)? }
+        if path.is_dir() {
+            fs::remove_dir_all(path)?
+        } else {
+            fs::remove_file(path)?
+        }
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Recovery of a stopped member: a backup of everything in its data directory, and the request to begin a new cluster alone at its next start.
+//! Recovery of a stopped member: a backup of everything in its data directory, and the request to
+//! begin a new cluster alone at its next start.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -13,14 +14,17 @@ use crate::backup::backup_file::{Encoder, pieces};
 use crate::backup::restore::{BackupStatus, RestoreError, inspect};
 use crate::lifecycle::data_dir::{DataDir, LOG, STATE};
 
-/// Saves the whole content of a stopped member's data directory, including entries that may not be committed. If there are no current data, it
-/// saves those that were set aside. Blocks on the disk.
+/// Saves the whole content of a stopped member's data directory, including entries that may not be
+/// committed. If there are no current data, it saves those that were set aside. Blocks on the disk.
 ///
 /// # Errors
 ///
 /// [`RestoreError`]: `file` is then missing or unchanged.
 pub fn save_stopped(data_dir: &Path, file: &Path) -> Result<BackupStatus, RestoreError> {
-    let failed = |source| RestoreError::DataDir { path: data_dir.to_owned(), source };
+    let failed = |source| RestoreError::DataDir {
+        path: data_dir.to_owned(),
+        source,
+    };
     let mut found = None;
     for folder in DataDir(data_dir).generations() {
         if folder.join(LOG).exists() {
@@ -29,21 +33,37 @@ pub fn save_stopped(data_dir: &Path, file: &Path) -> Result<BackupStatus, Restor
         }
     }
     let (folder, log) = found.ok_or_else(|| failed(std::io::ErrorKind::NotFound.into()))?;
-    let unwritable = |source: std::io::Error| RestoreError::Backup { path: file.to_owned(), source: source.into() };
-    let (copy, part) = (file.with_added_extension("state"), file.with_added_extension("part"));
+    let unwritable = |source: std::io::Error| RestoreError::Backup {
+        path: file.to_owned(),
+        source: source.into(),
+    };
+    let copy = file.with_added_extension("state");
+    let part = file.with_added_extension("part");
     let place = |path: &Path| -> Result<Arc<dyn StorePlace>, RestoreError> {
-        Ok(Arc::new(FjallPlace::at(path).map_err(consensus::Error::State)?))
+        Ok(Arc::new(
+            FjallPlace::at(path).map_err(consensus::Error::State)?,
+        ))
     };
     let saved = place(&folder.join(STATE)).and_then(|state| {
         let salvaged = RecoveredState::of(&log, state, place(&copy)?)?;
         let mut output = File::create(&part).map_err(unwritable)?;
-        let (mut pieces, mut encoder, mut piece) = (pieces(salvaged.export()?), Encoder::default(), None::<Bytes>);
+        let mut pieces = pieces(salvaged.export()?);
+        let mut encoder = Encoder::default();
+        let mut piece = None::<Bytes>;
         while !encoder.is_done() {
-            output.write_all(&encoder.part(piece.as_deref())).map_err(unwritable)?;
+            output
+                .write_all(&encoder.part(piece.as_deref()))
+                .map_err(unwritable)?;
             let read = pieces.next().transpose();
-            piece = read.map_err(|fault| RestoreError::Backup { path: file.to_owned(), source: fault.into() })?;
+            piece = read.map_err(|fault| RestoreError::Backup {
+                path: file.to_owned(),
+                source: fault.into(),
+            })?;
         }
-        output.sync_all().and_then(|()| fs::rename(&part, file)).map_err(unwritable)
+        output
+            .sync_all()
+            .and_then(|()| fs::rename(&part, file))
+            .map_err(unwritable)
     });
     // A copy that cannot be deleted does not affect the backup.
     let _ = disk::remove_dir_all(&copy);
@@ -60,15 +80,22 @@ pub fn forget_former_data(data_dir: &Path) {
     }
 }
 
-/// Requests that a member, running or not, continues alone at its next start (`--force-new-cluster`, once).
+/// Requests that a member, running or not, continues alone at its next start
+/// (`--force-new-cluster`, once).
 ///
 /// # Errors
 ///
 /// [`RestoreError::DataDir`].
 pub fn ask_to_recover(data_dir: &Path) -> Result<(), RestoreError> {
-    let failed = |source| RestoreError::DataDir { path: data_dir.to_owned(), source };
+    let failed = |source| RestoreError::DataDir {
+        path: data_dir.to_owned(),
+        source,
+    };
     if !data_dir.join(LOG).exists() {
-        return Err(failed(std::io::Error::new(std::io::ErrorKind::NotFound, "there is no member's log in it")));
+        return Err(failed(std::io::Error::new(
+            std::io::ErrorKind::NotFound,
+            "there is no member's log in it",
+        )));
     }
     DataDir(data_dir).ask_to_recover().map_err(failed)
 }

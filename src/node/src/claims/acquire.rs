@@ -1,12 +1,16 @@
 //! Acquisition of claims: proposes a claim, and waits until it holds.
 //!
-//! A client that hangs up, or loses the right to its claim while it waits, leaves no claim behind. If its token expires, that counts as hanging up.
+//! A client that hangs up, or loses the right to its claim while it waits, leaves no claim behind.
+//! If its token expires, that counts as hanging up.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use model::Identity;
-use recipes::{ClaimStatus, Claimed, Enqueue, GiveUp, GiveUpExtent, GiveUpOutcome, Place, Recipe, contender_key};
+use recipes::{
+    ClaimStatus, Claimed, Enqueue, GiveUp, GiveUpExtent, GiveUpOutcome, Place, Recipe,
+    contender_key,
+};
 use tokio::time::Instant;
 
 use crate::claims::claim_guard::{ClaimGuard, GiveBack};
@@ -39,19 +43,28 @@ impl Locks<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`]. If the outcome is unknown, repeat the request with the same session: it finds the claim, if there is one.
+    /// See [`Error`]. If the outcome is unknown, repeat the request with the same session: it finds
+    /// the claim, if there is one.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future gives up a claim that it made, unless another request has returned the claim or an open session keeps its place.
-    pub async fn claim(self, identity: Identity, request: ClaimRequest) -> Result<ClaimOutcome, Error> {
-        let options = WaitOptions { wait: request.wait, keep_place: request.keep_place };
+    /// Dropping the future gives up a claim that it made, unless another request has returned the
+    /// claim or an open session keeps its place.
+    pub async fn claim(
+        self,
+        identity: Identity,
+        request: ClaimRequest,
+    ) -> Result<ClaimOutcome, Error> {
+        let options = WaitOptions {
+            wait: request.wait,
+            keep_place: request.keep_place,
+        };
         let proposal = self.proposal(request)?;
         self.claim_and_wait(identity, proposal, options).await
     }
 
-    /// Makes a claim with `recipe` on the mutex below `prefix`, and waits for it. If the client hangs up, the claim is given up under the
-    /// condition `extent`.
+    /// Makes a claim with `recipe` on the mutex below `prefix`, and waits for it. If the client
+    /// hangs up, the claim is given up under the condition `extent`.
     pub(crate) async fn claim_mutex<R: Recipe<Outcome = recipes::ClaimOutcome> + Send + 'static>(
         self,
         identity: Identity,
@@ -60,8 +73,14 @@ impl Locks<'_> {
         extent: GiveUpExtent,
         options: WaitOptions,
     ) -> Result<ClaimOutcome, Error> {
-        let (records, gives_back) = (prefix.clone(), Some(extent));
-        let proposal = ClaimProposal { recipe, records, gives_back, places: vec![Place::Mutex { prefix }] };
+        let records = prefix.clone();
+        let gives_back = Some(extent);
+        let proposal = ClaimProposal {
+            recipe,
+            records,
+            gives_back,
+            places: vec![Place::Mutex { prefix }],
+        };
         self.claim_and_wait(identity, proposal, options).await
     }
 
@@ -72,7 +91,8 @@ impl Locks<'_> {
         WaitOptions { wait, keep_place }: WaitOptions,
     ) -> Result<ClaimOutcome, Error> {
         let deadline = Instant::now() + wait;
-        // From before the proposal, because the client can lose its rights before it gets the outcome.
+        // From before the proposal, because the client can lose its rights before it gets the
+        // outcome.
         let auth = self.handle.auth().if_enabled();
         let (decision, guard) = self.decide(identity.clone(), proposal).await?;
         let (mut claim, is_new) = match decision {
@@ -80,20 +100,33 @@ impl Locks<'_> {
             Decision::Queued { claim, is_new } => (claim, is_new),
         };
         claim.share_values(&self.handle.inner().large_values);
-        let could_end_session = self.handle.auth().could_end(auth, &identity, claim.lease, is_new);
+        let could_end_session = self
+            .handle
+            .auth()
+            .could_end(auth, &identity, claim.lease, is_new);
         let mut permission = self.handle.auth().watch_permission(&identity);
         if !wait.is_zero() {
-            let mut watched = self.watch_claim(&identity, &claim, NotifyOn::Decision).await?;
+            let mut watched = self
+                .watch_claim(&identity, &claim, NotifyOn::Decision)
+                .await?;
             let news = news(&mut watched, None, deadline);
-            match self.wait_in_line(&mut permission, could_end_session, &claim, news).await? {
+            match self
+                .wait_in_line(&mut permission, could_end_session, &claim, news)
+                .await?
+            {
                 Some(ClaimStatus::Granted) => {
                     let claim = claim.granted(self.handle.revision());
-                    return Ok(guard.keep(ClaimOutcome::Held { claim, was_held: false }));
+                    return Ok(guard.keep(ClaimOutcome::Held {
+                        claim,
+                        was_held: false,
+                    }));
                 }
                 None => return Ok(guard.keep(ClaimOutcome::Lost)),
                 Some(status) => claim.status = status,
             }
-            let now = self.watch_claim(&identity, &claim, NotifyOn::Decision).await?;
+            let now = self
+                .watch_claim(&identity, &claim, NotifyOn::Decision)
+                .await?;
             // The task has answered, so it did not close the channel because the member stops.
             if watched.is_closed() && watched.state.borrow().is_some() {
                 return Err(TOO_MANY_CONTENDERS);
@@ -103,32 +136,46 @@ impl Locks<'_> {
         if keep_place {
             return Ok(guard.keep(ClaimOutcome::Queued { claim }));
         }
-        let (identity, extent) = (permission.identity().clone(), GiveUpExtent::IfWaiting(claim.places.clone()));
-        let give_up = GiveUp { record: claim.record.clone(), token: Some(claim.token), extent };
+        let identity = permission.identity().clone();
+        let extent = GiveUpExtent::IfWaiting(claim.places.clone());
+        let give_up = GiveUp {
+            record: claim.record.clone(),
+            token: Some(claim.token),
+            extent,
+        };
         let leave = || {
             Box::pin(async {
                 let (_, outcome) = self.handle.run(identity.clone(), give_up).await?;
                 if !matches!(outcome, GiveUpOutcome::Stays { .. }) {
-                    self.handle.forget_request(&identity, claim.revision).await?;
+                    self.handle
+                        .forget_request(&identity, claim.revision)
+                        .await?;
                 }
                 Ok::<_, Error>(outcome)
             })
         };
         // Many waits can have the same deadline.
-        let left = self.handle.give_up_in_turn(identity.tenant().to_owned(), claim.lease, leave).await;
+        let left = self
+            .handle
+            .give_up_in_turn(identity.tenant().to_owned(), claim.lease, leave)
+            .await;
         match left.ok_or(Unavailable::TooManyRequests)?? {
-            // Granted at the last moment, or while this member was behind. Another request may have returned that to its client.
+            // Granted at the last moment, or while this member was behind. Another request may have
+            // returned that to its client.
             GiveUpOutcome::Stays { .. } => match permission.check(rights_to(&claim)) {
-                Ok(()) => {
-                    Ok(guard.keep(ClaimOutcome::Held { claim: claim.granted(self.handle.revision()), was_held: false }))
-                }
+                Ok(()) => Ok(guard.keep(ClaimOutcome::Held {
+                    claim: claim.granted(self.handle.revision()),
+                    was_held: false,
+                })),
                 Err(rejection) => {
                     self.take_back(&identity, could_end_session, &claim).await;
                     Err(rejection.into())
                 }
             },
             GiveUpOutcome::Gone { .. } | GiveUpOutcome::NotHeld | GiveUpOutcome::Stale { .. } => {
-                Ok(guard.keep(ClaimOutcome::Busy { holder: claim.holder }))
+                Ok(guard.keep(ClaimOutcome::Busy {
+                    holder: claim.holder,
+                }))
             }
         }
     }
@@ -137,18 +184,45 @@ impl Locks<'_> {
         let session = self.handle.sessions().of_request(request.session)?;
         let only_tries = request.wait.is_zero() && !request.keep_place;
         let waiting_max = request.waiting_max;
-        let enqueue = if only_tries { Enqueue::TryOnly } else { Enqueue::Enqueue { waiting_max } };
+        let enqueue = if only_tries {
+            Enqueue::TryOnly
+        } else {
+            Enqueue::Enqueue { waiting_max }
+        };
         // A client that named its session can come back for the place.
         let comes_back = request.keep_place && matches!(session, recipes::Session::Existing(_));
-        let record = request.records.as_ref().map(|records| contender_key(records, session.lease()));
-        let (places, hold, meta) = (request.places, request.hold, request.meta);
+        let record = request
+            .records
+            .as_ref()
+            .map(|records| contender_key(records, session.lease()));
+        let places = request.places;
+        let hold = request.hold;
+        let meta = request.meta;
         // Without a separate record, the claim's only key is the record.
-        let line = || places.first().map(|place| place.line().clone()).unwrap_or_default();
+        let line = || {
+            places
+                .first()
+                .map(|place| place.line().clone())
+                .unwrap_or_default()
+        };
         let records = request.records.unwrap_or_else(line);
         let is_dated = request.is_dated;
-        let claim = recipes::Claim { session, places: places.clone(), record, enqueue, hold, meta, is_dated };
+        let claim = recipes::Claim {
+            session,
+            places: places.clone(),
+            record,
+            enqueue,
+            hold,
+            meta,
+            is_dated,
+        };
         let gives_back = (!comes_back).then_some(GiveUpExtent::IfUnseen);
-        Ok(ClaimProposal { recipe: claim, records, gives_back, places })
+        Ok(ClaimProposal {
+            recipe: claim,
+            records,
+            gives_back,
+            places,
+        })
     }
 
     /// Makes the claim. From then on, the guard owns it.
@@ -157,9 +231,17 @@ impl Locks<'_> {
         identity: Identity,
         proposal: ClaimProposal<R>,
     ) -> Result<(Decision, ClaimGuard), Error> {
-        let ClaimProposal { recipe, records, gives_back, places } = proposal;
-        let gives_back =
-            gives_back.map(|extent| GiveBack { identity: identity.clone(), records: records.clone(), extent });
+        let ClaimProposal {
+            recipe,
+            records,
+            gives_back,
+            places,
+        } = proposal;
+        let gives_back = gives_back.map(|extent| GiveBack {
+            identity: identity.clone(),
+            records: records.clone(),
+            extent,
+        });
         let handle = self.handle.clone();
         let proposed = Box::pin(async move { handle.run(identity, recipe).await });
         let (revision, outcome, guard) = self.guarded(gives_back, proposed).await?;
@@ -181,13 +263,20 @@ impl Decision {
     fn new(outcome: recipes::ClaimOutcome, claim: impl FnOnce(Claimed) -> Claim) -> Self {
         use recipes::ClaimOutcome as Decided;
         Self::Final(match outcome {
-            Decided::Claimed { claim: claimed, is_new } => match claim(claimed) {
-                claim if claim.is_held() => ClaimOutcome::Held { claim, was_held: !is_new },
+            Decided::Claimed {
+                claim: claimed,
+                is_new,
+            } => match claim(claimed) {
+                claim if claim.is_held() => ClaimOutcome::Held {
+                    claim,
+                    was_held: !is_new,
+                },
                 claim => return Self::Queued { claim, is_new },
             },
             Decided::Busy { holder } => ClaimOutcome::Busy { holder },
             Decided::QueueFull { holder } => ClaimOutcome::QueueFull { holder },
-            // A conflict means that the id, which this member has chosen for a new session, is in use. No session was opened then.
+            // A conflict means that the id, which this member has chosen for a new session, is in
+            // use. No session was opened then.
             Decided::SessionExpired | Decided::SessionConflict => ClaimOutcome::SessionNotFound,
             Decided::OtherClaim => ClaimOutcome::OtherClaim,
             Decided::Broken => ClaimOutcome::Broken,
@@ -210,24 +299,58 @@ mod tests {
     async fn a_wait_from_before_authentication_takes_back_only_its_own_claim() {
         let directory = tempfile::tempdir().unwrap();
         let node = testing::start(directory.path().join("a")).await;
-        let (handle, prefix) = (node.handle(), Bytes::from("/locks/x/"));
-        let grant = async || handle.leases().grant(Identity::default(), LeaseId::NONE, 600).await.unwrap().1;
-        let (holder, other, own) = (grant().await, grant().await, grant().await);
+        let handle = node.handle();
+        let prefix = Bytes::from("/locks/x/");
+        let grant = async || {
+            handle
+                .leases()
+                .grant(Identity::default(), LeaseId::NONE, 600)
+                .await
+                .unwrap()
+                .1
+        };
+        let holder = grant().await;
+        let other = grant().await;
+        let own = grant().await;
         let claim = |lease, seconds| {
-            let (session, places) = (Session::Existing(lease), vec![Place::Mutex { prefix: prefix.clone() }]);
-            let (enqueue, meta) = (Enqueue::Enqueue { waiting_max: None }, Default::default());
-            let recipe =
-                recipes::Claim { session, places, record: None, enqueue, hold: Bytes::new(), meta, is_dated: false };
-            let options = WaitOptions { wait: Duration::from_secs(seconds), keep_place: true };
-            handle.locks().claim_mutex(Identity::default(), prefix.clone(), recipe, GiveUpExtent::IfUnseen, options)
+            let session = Session::Existing(lease);
+            let places = vec![Place::Mutex {
+                prefix: prefix.clone(),
+            }];
+            let enqueue = Enqueue::Enqueue { waiting_max: None };
+            let meta = Default::default();
+            let recipe = recipes::Claim {
+                session,
+                places,
+                record: None,
+                enqueue,
+                hold: Bytes::new(),
+                meta,
+                is_dated: false,
+            };
+            let options = WaitOptions {
+                wait: Duration::from_secs(seconds),
+                keep_place: true,
+            };
+            handle.locks().claim_mutex(
+                Identity::default(),
+                prefix.clone(),
+                recipe,
+                GiveUpExtent::IfUnseen,
+                options,
+            )
         };
         for lease in [holder, other] {
             claim(lease, 0).await.unwrap();
         }
         // The log has both claims before the first of the changes.
-        let (repeated, new, _) = tokio::join!(biased; claim(other, 60), claim(own, 60), testing::enable_auth(&handle));
+        let (repeated, new, _) =
+            tokio::join!(biased; claim(other, 60), claim(own, 60), testing::enable_auth(&handle));
         assert!(repeated.is_err() && new.is_err());
-        assert_eq!([other, own].map(|lease| handle.leases().keys(lease).len()), [1, 0]);
+        assert_eq!(
+            [other, own].map(|lease| handle.leases().keys(lease).len()),
+            [1, 0]
+        );
         drop(handle);
         node.stop().await.unwrap();
     }

@@ -1,6 +1,7 @@
 //! Candidacies in elections: campaigns, and waits for leadership.
 //!
-//! A candidacy is a claim. Waiting, giving up and returning work as for claims, and a dropped request gives up the candidacy that it made.
+//! A candidacy is a claim. Waiting, giving up and returning work as for claims, and a dropped
+//! request gives up the candidacy that it made.
 
 use std::time::Duration;
 
@@ -36,24 +37,48 @@ impl Elections<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`]. If the outcome is unknown, repeat the request with the same session: it finds the candidacy, if there is one.
+    /// See [`Error`]. If the outcome is unknown, repeat the request with the same session: it finds
+    /// the candidacy, if there is one.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future gives up a candidacy that it made, unless another request has returned it. Without `about`, only a waiting candidacy
-    /// is given up.
-    pub async fn campaign(self, identity: Identity, request: CampaignRequest) -> Result<ClaimOutcome, Error> {
-        let CampaignRequest { prefix, session, value, about, wait, keep_place } = request;
+    /// Dropping the future gives up a candidacy that it made, unless another request has returned
+    /// it. Without `about`, only a waiting candidacy is given up.
+    pub async fn campaign(
+        self,
+        identity: Identity,
+        request: CampaignRequest,
+    ) -> Result<ClaimOutcome, Error> {
+        let CampaignRequest {
+            prefix,
+            session,
+            value,
+            about,
+            wait,
+            keep_place,
+        } = request;
         let extent = match about {
             Some(_) => GiveUpExtent::IfUnseen,
-            // Repeated requests of etcd's clients leave no record. So a candidacy that leads stays, because another request may have returned
-            // it.
-            None => GiveUpExtent::IfWaiting(vec![Place::Mutex { prefix: prefix.clone() }]),
+            // Repeated requests of etcd's clients leave no record. So a candidacy that leads stays,
+            // because another request may have returned it.
+            None => GiveUpExtent::IfWaiting(vec![Place::Mutex {
+                prefix: prefix.clone(),
+            }]),
         };
-        let campaign =
-            Campaign { prefix: prefix.clone(), session: self.handle.sessions().of_request(session)?, value, about };
-        Box::pin(self.handle.locks().claim_mutex(identity, prefix, campaign, extent, WaitOptions { wait, keep_place }))
-            .await
+        let campaign = Campaign {
+            prefix: prefix.clone(),
+            session: self.handle.sessions().of_request(session)?,
+            value,
+            about,
+        };
+        Box::pin(self.handle.locks().claim_mutex(
+            identity,
+            prefix,
+            campaign,
+            extent,
+            WaitOptions { wait, keep_place },
+        ))
+        .await
     }
 
     /// Deletes the key of a candidate, if it was created at `token`.
@@ -61,12 +86,26 @@ impl Elections<'_> {
     /// # Errors
     ///
     /// See [`Error`].
-    pub async fn resign(self, identity: Identity, key: Bytes, token: Revision) -> Result<(), Error> {
-        self.handle.run(identity, Release { key, token: Some(token) }).await.map(drop)
+    pub async fn resign(
+        self,
+        identity: Identity,
+        key: Bytes,
+        token: Revision,
+    ) -> Result<(), Error> {
+        self.handle
+            .run(
+                identity,
+                Release {
+                    key,
+                    token: Some(token),
+                },
+            )
+            .await
+            .map(drop)
     }
 
-    /// Returns the metadata of the value that `candidate` had at `revision`, from the records below `prefix`. Returns `None` if its client sent
-    /// none.
+    /// Returns the metadata of the value that `candidate` had at `revision`, from the records below
+    /// `prefix`. Returns `None` if its client sent none.
     ///
     /// # Errors
     ///
@@ -80,9 +119,14 @@ impl Elections<'_> {
     ) -> Result<Option<Bytes>, Error> {
         let key = KeyRange::Single(contender_key(prefix, candidate.lease));
         // This member has that revision, because it has read the candidate there.
-        let read = RangeRequest { serializable: true, ..RangeRequest::new(key).at(revision) };
+        let read = RangeRequest {
+            serializable: true,
+            ..RangeRequest::new(key).at(revision)
+        };
         let record = self.handle.range(caller, read).await?.kvs.pop();
-        Ok(record.filter(|record| record.mod_revision == candidate.mod_revision).map(|record| record.value))
+        Ok(record
+            .filter(|record| record.mod_revision == candidate.mod_revision)
+            .map(|record| record.value))
     }
 }
 
@@ -104,37 +148,96 @@ mod tests {
     async fn a_client_without_the_right_to_write_changes_no_key_through_an_election() {
         let directory = tempfile::tempdir().unwrap();
         let node = testing::start(directory.path().join("a")).await;
-        let (handle, root) = (node.handle(), Identity::cluster);
-        let add = AuthCommand::UserAdd { name: ROOT.to_owned(), password: None };
-        let grant = AuthCommand::UserGrantRole { user: ROOT.to_owned(), role: ROOT.to_owned() };
-        let guest = AuthCommand::UserAdd { name: "guest".to_owned(), password: None };
-        let role = AuthCommand::RoleAdd { name: "read".to_owned() };
-        let permission = model::Permission { access: model::Access::Read, range: KeyRange::prefix("/a/".into()) };
-        let allow = AuthCommand::RoleGrantPermission { role: "read".to_owned(), permission };
-        let join = AuthCommand::UserGrantRole { user: "guest".to_owned(), role: "read".to_owned() };
+        let handle = node.handle();
+        let root = Identity::cluster;
+        let add = AuthCommand::UserAdd {
+            name: ROOT.to_owned(),
+            password: None,
+        };
+        let grant = AuthCommand::UserGrantRole {
+            user: ROOT.to_owned(),
+            role: ROOT.to_owned(),
+        };
+        let guest = AuthCommand::UserAdd {
+            name: "guest".to_owned(),
+            password: None,
+        };
+        let role = AuthCommand::RoleAdd {
+            name: "read".to_owned(),
+        };
+        let permission = model::Permission {
+            access: model::Access::Read,
+            range: KeyRange::prefix("/a/".into()),
+        };
+        let allow = AuthCommand::RoleGrantPermission {
+            role: "read".to_owned(),
+            permission,
+        };
+        let join = AuthCommand::UserGrantRole {
+            user: "guest".to_owned(),
+            role: "read".to_owned(),
+        };
         for command in [add, grant, guest, role, allow, join, AuthCommand::Enable] {
             handle.auth().change(root(), command).await.unwrap();
         }
         let guest = Identity::of_user("guest".to_owned(), handle.auth().current().revision());
-        let (reader, participant) = (subject(&[Right::Read]), subject(&[Right::Read, Right::TakePart]));
+        let reader = subject(&[Right::Read]);
+        let participant = subject(&[Right::Read, Right::TakePart]);
         let mut revisions = Vec::new();
         for (key, lease) in [("/a/e/1", 0), ("/a/e/2", 2)] {
             let id = LeaseId::new(revisions.len() as i64 + 1);
-            handle.leases().grant(participant.clone(), id, 600).await.unwrap();
-            let put = PutRequest { key: key.into(), lease: LeaseId::new(lease), ..PutRequest::default() };
+            handle
+                .leases()
+                .grant(participant.clone(), id, 600)
+                .await
+                .unwrap();
+            let put = PutRequest {
+                key: key.into(),
+                lease: LeaseId::new(lease),
+                ..PutRequest::default()
+            };
             revisions.push(handle.put(root(), put).await.unwrap().revision);
         }
-        let (prefix, wait) = (Bytes::from("/a/e/"), Duration::from_millis(1));
+        let prefix = Bytes::from("/a/e/");
+        let wait = Duration::from_millis(1);
         let denied = Some(Error::from(Rejection::PermissionDenied));
         for (identity, lease) in [(&guest, 2), (&participant, 1)] {
-            let (prefix, session) = (prefix.clone(), SessionRequest::Existing(LeaseId::new(lease)));
-            let request =
-                CampaignRequest { prefix, session, value: Bytes::new(), about: None, wait, keep_place: false };
-            assert_eq!(handle.elections().campaign(identity.clone(), request).await.err(), denied);
+            let prefix = prefix.clone();
+            let session = SessionRequest::Existing(LeaseId::new(lease));
+            let request = CampaignRequest {
+                prefix,
+                session,
+                value: Bytes::new(),
+                about: None,
+                wait,
+                keep_place: false,
+            };
+            assert_eq!(
+                handle
+                    .elections()
+                    .campaign(identity.clone(), request)
+                    .await
+                    .err(),
+                denied
+            );
         }
-        assert_eq!(handle.elections().resign(participant, "/a/e/1".into(), revisions[0]).await.err(), denied);
+        assert_eq!(
+            handle
+                .elections()
+                .resign(participant, "/a/e/1".into(), revisions[0])
+                .await
+                .err(),
+            denied
+        );
         let election = Claimable::Mutex { prefix };
-        assert!(handle.locks().wait(&reader, &election, LeaseId::new(2), None, wait).await.unwrap().is_some());
+        assert!(
+            handle
+                .locks()
+                .wait(&reader, &election, LeaseId::new(2), None, wait)
+                .await
+                .unwrap()
+                .is_some()
+        );
         assert_eq!(handle.revision(), revisions[1], "nothing was written");
         drop(handle);
         node.stop().await.unwrap();

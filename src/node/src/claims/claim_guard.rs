@@ -1,7 +1,9 @@
-//! Guard of a new claim until its client has the answer: if the request is dropped before that, the guard gives the claim up.
+//! Guard of a new claim until its client has the answer: if the request is dropped before that, the
+//! guard gives the claim up.
 //!
-//! A client that hangs up drops its request. Without this guard its claim would block the queue until the session ends. The claim stays if the
-//! same session has requested it again meanwhile, here or at another member; the log decides that (`recipes::GiveUpExtent`). A claim that existed
+//! A client that hangs up drops its request. Without this guard its claim would block the queue
+//! until the session ends. The claim stays if the same session has requested it again meanwhile,
+//! here or at another member; the log decides that (`recipes::GiveUpExtent`). A claim that existed
 //! before the request stays. So does the claim of a request that may arrive again.
 
 use bytes::Bytes;
@@ -27,7 +29,10 @@ pub(crate) trait ClaimingOutcome {
 impl ClaimingOutcome for ClaimOutcome {
     fn new_claim(&self) -> Option<(LeaseId, Revision)> {
         match self {
-            Self::Claimed { claim, is_new: true } => Some((claim.lease, claim.token)),
+            Self::Claimed {
+                claim,
+                is_new: true,
+            } => Some((claim.lease, claim.token)),
             Self::Claimed { is_new: false, .. }
             | Self::Busy { .. }
             | Self::QueueFull { .. }
@@ -45,9 +50,16 @@ impl ClaimingOutcome for ClaimOutcome {
 impl ClaimingOutcome for EnterOutcome {
     fn new_claim(&self) -> Option<(LeaseId, Revision)> {
         match self {
-            Self::Entering { party, is_new: true, .. } | Self::Ready { party, is_new: true, .. } => {
-                Some((party.lease, party.create_revision))
+            Self::Entering {
+                party,
+                is_new: true,
+                ..
             }
+            | Self::Ready {
+                party,
+                is_new: true,
+                ..
+            } => Some((party.lease, party.create_revision)),
             Self::Entering { .. }
             | Self::Ready { .. }
             | Self::Full { .. }
@@ -60,7 +72,11 @@ impl ClaimingOutcome for EnterOutcome {
 impl ClaimingOutcome for ArriveOutcome {
     fn new_claim(&self) -> Option<(LeaseId, Revision)> {
         match self {
-            Self::Waiting { party, is_new: true, .. } => Some((party.lease, party.create_revision)),
+            Self::Waiting {
+                party,
+                is_new: true,
+                ..
+            } => Some((party.lease, party.create_revision)),
             Self::Waiting { .. }
             | Self::Tripped { .. }
             | Self::Mismatch { .. }
@@ -73,7 +89,9 @@ impl ClaimingOutcome for ArriveOutcome {
 impl ClaimingOutcome for NominateOutcome {
     fn new_claim(&self) -> Option<(LeaseId, Revision)> {
         match self {
-            Self::Ranked(rank) => rank.is_new.then_some((rank.candidate.lease, rank.candidate.create_revision)),
+            Self::Ranked(rank) => rank
+                .is_new
+                .then_some((rank.candidate.lease, rank.candidate.create_revision)),
             Self::NoSession(_) => None,
         }
     }
@@ -90,7 +108,8 @@ pub(crate) struct GiveBack {
     pub(crate) extent: GiveUpExtent,
 }
 
-/// Claim that a request has made. Dropping the guard gives the claim up, unless [`Self::keep`] was called.
+/// Claim that a request has made. Dropping the guard gives the claim up, unless [`Self::keep`] was
+/// called.
 #[derive(Debug)]
 pub(crate) struct ClaimGuard {
     made: Option<Box<(Handle, Identity, LeaseId, GiveUp)>>,
@@ -99,11 +118,28 @@ pub(crate) struct ClaimGuard {
 impl ClaimGuard {
     /// Guards the new claim in `outcome`, if `gives_back` is set.
     fn of(handle: &Handle, gives_back: Option<GiveBack>, outcome: &impl ClaimingOutcome) -> Self {
-        let made =
-            gives_back.zip(outcome.new_claim()).map(|(GiveBack { identity, records, extent }, (lease, token))| {
+        let made = gives_back.zip(outcome.new_claim()).map(
+            |(
+                GiveBack {
+                    identity,
+                    records,
+                    extent,
+                },
+                (lease, token),
+            )| {
                 let record = contender_key(&records, lease);
-                Box::new((handle.plain(), identity, lease, GiveUp { record, token: Some(token), extent }))
-            });
+                Box::new((
+                    handle.plain(),
+                    identity,
+                    lease,
+                    GiveUp {
+                        record,
+                        token: Some(token),
+                        extent,
+                    },
+                ))
+            },
+        );
         Self { made }
     }
 
@@ -121,7 +157,10 @@ impl Drop for ClaimGuard {
         tokio::spawn(async move {
             // If this fails too, the claim ends with its session.
             let run = || Box::pin(handle.give_up_for(&identity, lease, give_up));
-            if let Some(Err(error)) = handle.give_up_in_turn(identity.tenant().to_owned(), lease, run).await {
+            if let Some(Err(error)) = handle
+                .give_up_in_turn(identity.tenant().to_owned(), lease, run)
+                .await
+            {
                 tracing::debug!(%error, "could not give back the place of a client that hung up");
             }
         });
@@ -129,15 +168,36 @@ impl Drop for ClaimGuard {
 }
 
 impl Handle {
-    /// Gives up the claim that `client` has made with `lease`. The member acts with all rights, but ends no session of another client.
-    pub(crate) async fn give_up_for(&self, client: &Identity, lease: LeaseId, give_up: GiveUp) -> Result<(), Error> {
-        let is_of_another = || self.leases().info(lease).is_some_and(|info| info.is_of_another(client));
+    /// Gives up the claim that `client` has made with `lease`. The member acts with all rights, but
+    /// ends no session of another client.
+    pub(crate) async fn give_up_for(
+        &self,
+        client: &Identity,
+        lease: LeaseId,
+        give_up: GiveUp,
+    ) -> Result<(), Error> {
+        let is_of_another = || {
+            self.leases()
+                .info(lease)
+                .is_some_and(|info| info.is_of_another(client))
+        };
         let may_end_lease = self.is_root(client) || !is_of_another();
-        self.plain().run(Identity::cluster(), TakeBack { give_up, lease, may_end_lease }).await.map(drop)
+        self.plain()
+            .run(
+                Identity::cluster(),
+                TakeBack {
+                    give_up,
+                    lease,
+                    may_end_lease,
+                },
+            )
+            .await
+            .map(drop)
     }
 
-    /// Runs `give_up` for the session with this lease, in a turn of `user`. `None`: too many wait already.
-    /// If a large session ends, the turn includes a pause, as after the expiry of a large lease.
+    /// Runs `give_up` for the session with this lease, in a turn of `user`. `None`: too many wait
+    /// already. If a large session ends, the turn includes a pause, as after the expiry of a large
+    /// lease.
     pub(crate) async fn give_up_in_turn<F: Future>(
         &self,
         user: String,
@@ -153,7 +213,10 @@ impl Handle {
             }
             outcome
         };
-        self.inner().give_ups.in_turn(user, || size_of_end(reader, lease), paced).await
+        self.inner()
+            .give_ups
+            .in_turn(user, || size_of_end(reader, lease), paced)
+            .await
     }
 }
 
@@ -193,13 +256,28 @@ mod tests {
     async fn only_the_end_of_a_large_session_is_followed_by_a_pause() {
         let directory = tempfile::tempdir().unwrap();
         let node = testing::start(directory.path().join("a")).await;
-        let (handle, root) = (node.handle(), Identity::default);
-        let lease = handle.leases().grant(root(), LeaseId::NONE, 600).await.unwrap().1;
+        let handle = node.handle();
+        let root = Identity::default;
+        let lease = handle
+            .leases()
+            .grant(root(), LeaseId::NONE, 600)
+            .await
+            .unwrap()
+            .1;
         for number in 0..LONG {
-            let put = PutRequest { key: number.to_string().into(), lease, ..PutRequest::default() };
+            let put = PutRequest {
+                key: number.to_string().into(),
+                lease,
+                ..PutRequest::default()
+            };
             handle.put(root(), put).await.unwrap();
         }
-        assert!(handle.give_up_in_turn(String::new(), lease, || ready(())).now_or_never().is_some());
+        assert!(
+            handle
+                .give_up_in_turn(String::new(), lease, || ready(()))
+                .now_or_never()
+                .is_some()
+        );
         let (end, ended) = tokio::sync::oneshot::channel::<()>();
         let mut ending = Box::pin(handle.give_up_in_turn(String::new(), lease, || ended));
         assert!((&mut ending).now_or_never().is_none());

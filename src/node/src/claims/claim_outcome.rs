@@ -58,9 +58,11 @@ pub enum ClaimOutcome {
     SessionNotFound,
     /// The claim was deleted while it waited: its session ended, or another request released it.
     Lost,
-    /// The session has another claim there: in another mode, for other permits, or on one of the lines. Nothing was written.
+    /// The session has another claim there: in another mode, for other permits, or on one of the
+    /// lines. Nothing was written.
     OtherClaim,
-    /// The session's claim is incomplete, because a client deleted one of its keys. Nothing was written.
+    /// The session's claim is incomplete, because a client deleted one of its keys. Nothing was
+    /// written.
     Broken,
     /// More permits were requested than the semaphore has. Nothing was written.
     LimitExceeded {
@@ -90,12 +92,36 @@ impl Claim {
     /// Replaces its large values by shared ones, before its request waits.
     pub(crate) fn share_values(&mut self, values: &LargeValues) {
         values.share(&self.record, &mut self.value);
-        self.holder.iter_mut().for_each(|holder| values.share_kv(holder));
+        self.holder
+            .iter_mut()
+            .for_each(|holder| values.share_kv(holder));
     }
 
-    pub(crate) fn new(record: Bytes, places: Vec<Place>, claimed: Claimed, revision: Revision) -> Self {
-        let Claimed { key, token, lease, value, status, holder } = claimed;
-        Self { record, places, key, token, lease, value, status, holder, revision }
+    pub(crate) fn new(
+        record: Bytes,
+        places: Vec<Place>,
+        claimed: Claimed,
+        revision: Revision,
+    ) -> Self {
+        let Claimed {
+            key,
+            token,
+            lease,
+            value,
+            status,
+            holder,
+        } = claimed;
+        Self {
+            record,
+            places,
+            key,
+            token,
+            lease,
+            value,
+            status,
+            holder,
+            revision,
+        }
     }
 
     /// Whether it holds.
@@ -115,6 +141,11 @@ impl Claim {
 
     /// Returns the same claim as a holder at `revision`.
     pub(crate) fn granted(self, revision: Revision) -> Self {
-        Self { status: ClaimStatus::Granted, holder: None, revision, ..self }
+        Self {
+            status: ClaimStatus::Granted,
+            holder: None,
+            revision,
+            ..self
+        }
     }
 }

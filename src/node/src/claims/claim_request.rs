@@ -27,7 +27,8 @@ pub enum SessionRequest {
 pub struct ClaimRequest {
     /// Its places: one, or several that are taken together.
     pub places: Vec<Place>,
-    /// Prefix of the key of the claim's record, if that is a separate key; the session's id in hexadecimal follows.
+    /// Prefix of the key of the claim's record, if that is a separate key; the session's id in
+    /// hexadecimal follows.
     pub records: Option<Bytes>,
     /// The session that owns it.
     pub session: SessionRequest,
@@ -39,16 +40,16 @@ pub struct ClaimRequest {
     pub waiting_max: Option<u32>,
     /// Maximum time to wait until the claim holds.
     pub wait: Duration,
-    /// Whether the claim keeps its place in the line after that time. If not, a request without a wait only tries to get the
-    /// claim.
+    /// Whether the claim keeps its place in the line after that time. If not, a request without a
+    /// wait only tries to get the claim.
     pub keep_place: bool,
     /// Whether the claim records its time. Claims of etcd's clients have an empty value.
     pub is_dated: bool,
 }
 
 impl ClaimRequest {
-    /// Requests a claim on the mutex whose contenders' keys begin with `prefix`, slash included. The request does not wait, and
-    /// the claim keeps its place in the line.
+    /// Requests a claim on the mutex whose contenders' keys begin with `prefix`, slash included.
+    /// The request does not wait, and the claim keeps its place in the line.
     #[must_use]
     pub fn mutex(prefix: Bytes, session: SessionRequest) -> Self {
         Self {

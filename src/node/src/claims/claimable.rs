@@ -45,7 +45,9 @@ impl Claimable {
         match self {
             Self::Mutex { prefix } | Self::Semaphore { prefix, .. } => contender_key(prefix, lease),
             Self::Ranked { prefix } => contender_key(&candidates(prefix), lease),
-            Self::ReadWrite { records, .. } | Self::Set { records } => contender_key(records, lease),
+            Self::ReadWrite { records, .. } | Self::Set { records } => {
+                contender_key(records, lease)
+            }
         }
     }
 
@@ -53,15 +55,28 @@ impl Claimable {
     #[must_use]
     pub fn places(&self, record: &ClaimRecord) -> Vec<Place> {
         match self {
-            Self::Mutex { prefix } => vec![Place::Mutex { prefix: prefix.clone() }],
+            Self::Mutex { prefix } => vec![Place::Mutex {
+                prefix: prefix.clone(),
+            }],
             Self::ReadWrite { prefix, .. } => {
-                let reads = record.keys.iter().any(|key| key.as_bytes().starts_with(&readers(prefix)));
+                let reads = record
+                    .keys
+                    .iter()
+                    .any(|key| key.as_bytes().starts_with(&readers(prefix)));
                 let prefix = prefix.clone();
-                vec![if reads { Place::Reader { prefix } } else { Place::Writer { prefix } }]
+                vec![if reads {
+                    Place::Reader { prefix }
+                } else {
+                    Place::Writer { prefix }
+                }]
             }
             Self::Semaphore { prefix, limit } => {
                 let permits = record.permits.unwrap_or(1).max(1);
-                vec![Place::Permits { prefix: prefix.clone(), limit: limit.clone(), permits }]
+                vec![Place::Permits {
+                    prefix: prefix.clone(),
+                    limit: limit.clone(),
+                    permits,
+                }]
             }
             Self::Ranked { .. } => Vec::new(),
             Self::Set { .. } => record.keys.iter().filter_map(|key| mutex_of(key)).collect(),
@@ -77,5 +92,7 @@ pub(crate) fn candidates(prefix: &Bytes) -> Bytes {
 /// Returns the mutex whose line contains the key of a claim.
 fn mutex_of(key: &str) -> Option<Place> {
     let (line, _) = key.rsplit_once('/')?;
-    Some(Place::Mutex { prefix: format!("{line}/").into() })
+    Some(Place::Mutex {
+        prefix: format!("{line}/").into(),
+    })
 }

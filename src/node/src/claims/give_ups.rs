@@ -1,8 +1,10 @@
-//! Turns for giving up the claims and sessions of clients that have hung up, stopped waiting or lost their rights.
+//! Turns for giving up the claims and sessions of clients that have hung up, stopped waiting or
+//! lost their rights.
 //!
-//! One closed connection can leave thousands of claims, and each needs a write. Together they would fill the queue of the log. Then other
-//! clients would wait, and the member would refuse the last of these writes. A claim can end its session, so the claim of a large session
-//! takes several turns.
+//! One closed connection can leave thousands of claims, and each needs a write. Together they would
+//! fill the queue of the log. Then other clients would wait, and the member would refuse the last
+//! of these writes. A claim can end its session, so the claim of a large session takes several
+//! turns.
 
 use bytes::Bytes;
 
@@ -22,7 +24,8 @@ const TURN_WEIGHT: i64 = 8;
 pub(crate) struct GiveUps {
     running: KeyedSemaphore,
     pending: KeyedSemaphore,
-    /// Its holder weighs a session, and waits for its turns. Weighing can take a millisecond, so the other claims wait before that.
+    /// Its holder weighs a session, and waits for its turns. Weighing can take a millisecond, so
+    /// the other claims wait before that.
     next: KeyedSemaphore,
 }
 
@@ -37,7 +40,8 @@ impl Default for GiveUps {
 }
 
 impl GiveUps {
-    /// Runs `give_up` with the weight of a session, in a turn of `user`. `None`: too many wait already.
+    /// Runs `give_up` with the weight of a session, in a turn of `user`. `None`: too many wait
+    /// already.
     pub(crate) async fn in_turn<F: Future>(
         &self,
         user: String,
@@ -49,7 +53,12 @@ impl GiveUps {
         let next = self.next.of(&user).acquire_owned().await.ok()?;
         let weight = weigh();
         let turns = u32::try_from((1 + weight / TURN_WEIGHT).min(RUNNING_MAX as i64)).ok()?;
-        let _turn = self.running.of(&user).acquire_many_owned(turns).await.ok()?;
+        let _turn = self
+            .running
+            .of(&user)
+            .acquire_many_owned(turns)
+            .await
+            .ok()?;
         drop(next);
         Some(give_up(weight).await)
     }
@@ -67,11 +76,19 @@ mod tests {
     #[test]
     fn a_user_with_many_claims_waits_and_others_do_not() {
         let give_ups = GiveUps::default();
-        let runs = |user: &str| give_ups.in_turn(user.to_owned(), || 0, |_| ready(())).now_or_never() == Some(Some(()));
+        let runs = |user: &str| {
+            give_ups
+                .in_turn(user.to_owned(), || 0, |_| ready(()))
+                .now_or_never()
+                == Some(Some(()))
+        };
         let mut slow: Vec<_> = (0..RUNNING_MAX)
             .map(|_| Box::pin(give_ups.in_turn("busy".to_owned(), || 0, |_| pending::<()>())))
             .collect();
-        assert!(slow.iter_mut().all(|give_up| give_up.now_or_never().is_none()));
+        assert!(
+            slow.iter_mut()
+                .all(|give_up| give_up.now_or_never().is_none())
+        );
         assert!(!runs("busy") && runs("other"));
         slow.pop();
         assert!(runs("busy"));
@@ -80,9 +97,15 @@ mod tests {
     #[test]
     fn the_claims_of_large_sessions_end_one_at_a_time() {
         let give_ups = GiveUps::default();
-        let mut first = Box::pin(give_ups.in_turn("busy".to_owned(), || 19_000, |_| pending::<()>()));
+        let mut first =
+            Box::pin(give_ups.in_turn("busy".to_owned(), || 19_000, |_| pending::<()>()));
         assert!((&mut first).now_or_never().is_none());
-        let runs = || give_ups.in_turn("busy".to_owned(), || 19_000, |_| ready(())).now_or_never().is_some();
+        let runs = || {
+            give_ups
+                .in_turn("busy".to_owned(), || 19_000, |_| ready(()))
+                .now_or_never()
+                .is_some()
+        };
         assert!(!runs());
         drop(first);
         assert!(runs());
@@ -90,14 +113,19 @@ mod tests {
 
     #[test]
     fn only_the_next_waiting_claim_weighs_its_session() {
-        let (give_ups, weighed) = (GiveUps::default(), Cell::new(0));
+        let give_ups = GiveUps::default();
+        let weighed = Cell::new(0);
         let weigh = || {
             weighed.set(weighed.get() + 1);
             19_000
         };
-        let mut all: Vec<_> =
-            (0..10).map(|_| Box::pin(give_ups.in_turn("busy".to_owned(), weigh, |_| pending::<()>()))).collect();
-        assert!(all.iter_mut().all(|give_up| give_up.now_or_never().is_none()));
+        let mut all: Vec<_> = (0..10)
+            .map(|_| Box::pin(give_ups.in_turn("busy".to_owned(), weigh, |_| pending::<()>())))
+            .collect();
+        assert!(
+            all.iter_mut()
+                .all(|give_up| give_up.now_or_never().is_none())
+        );
         assert_eq!(weighed.get(), 2, "one runs, and one is next");
     }
 }

@@ -1,11 +1,13 @@
-//! Contenders of the resources that clients of this member wait for, in the order that the state machine decides by. They follow the applied
-//! changes.
+//! Contenders of the resources that clients of this member wait for, in the order that the state
+//! machine decides by. They follow the applied changes.
 //!
-//! Invariant: the contenders below a prefix are the keys there at `max(as_of, seen)`, where `seen` is the last revision followed; the same holds
-//! for limits. Two prefixes may be at different revisions for a moment. The first contender stays first until it leaves, so a claim never counts
+//! Invariant: the contenders below a prefix are the keys there at `max(as_of, seen)`, where `seen`
+//! is the last revision followed; the same holds for limits. Two prefixes may be at different
+//! revisions for a moment. The first contender stays first until it leaves, so a claim never counts
 //! as held when it is not.
 //!
-//! Each prefix ends with a slash, and has few slashes (`contender_limit`). So a key is in few lines, and the search for them is short.
+//! Each prefix ends with a slash, and has few slashes (`contender_limit`). So a key is in few
+//! lines, and the search for them is short.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,15 +24,16 @@ use crate::claims::contender_limit::check_lines;
 use crate::followed_keys::namespace_or_folder;
 use crate::request_size::has_few_keys;
 
-/// Maximum [weight](DataSize::weight) of all lines that are followed for one user. It bounds their memory, the work for one change, and the time to
-/// read them again.
+/// Maximum [weight](DataSize::weight) of all lines that are followed for one user. It bounds their
+/// memory, the work for one change, and the time to read them again.
 pub(crate) const USER_WEIGHT_MAX: i64 = if cfg!(test) { 10_000 } else { 250_000 };
 
 /// Minimum growth of the lines between two checks of that limit, because a check visits all lines.
 const CHECKED_AFTER: i64 = USER_WEIGHT_MAX / 16;
 
-/// A claim that is followed for a user. Clients can rewrite a record, or read it as another kind of claim. So the record is no part of this, but all
-/// that decides about the state is. Claims are ordered as they will hold.
+/// A claim that is followed for a user. Clients can rewrite a record, or read it as another kind of
+/// claim. So the record is no part of this, but all that decides about the state is. Claims are
+/// ordered as they will hold.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FollowedClaim {
     pub(crate) token: Revision,
@@ -43,7 +46,8 @@ pub(crate) struct FollowedClaim {
 #[derive(Debug, Default)]
 pub(crate) struct Contenders {
     pub(crate) queue: Queue,
-    /// Keys of the claims that stay after their sessions have ended: they block the queue, and no session holds them.
+    /// Keys of the claims that stay after their sessions have ended: they block the queue, and no
+    /// session holds them.
     ended: BTreeSet<Bytes>,
     as_of: Revision,
     /// [Weight](DataSize::weight) of the keys.
@@ -81,7 +85,10 @@ impl recipes::Contenders for LocalContenders {
     type Fault = Infallible;
 
     fn line(&mut self, prefix: &Bytes) -> Result<&Queue, Infallible> {
-        Ok(self.by_prefix.get(prefix).map_or(&self.nobody, |line| &line.queue))
+        Ok(self
+            .by_prefix
+            .get(prefix)
+            .map_or(&self.nobody, |line| &line.queue))
     }
 
     fn limit(&mut self, key: &Bytes) -> Result<Option<SemaphoreLimit>, Infallible> {
@@ -90,21 +97,39 @@ impl recipes::Contenders for LocalContenders {
 }
 
 impl LocalContenders {
-    /// Whether contenders or a limit are older than `seen_at`: the changes since then are about to arrive.
+    /// Whether contenders or a limit are older than `seen_at`: the changes since then are about to
+    /// arrive.
     pub(crate) fn is_behind(&self, places: &[Place], seen_at: Revision) -> bool {
         let is_older = |as_of: Revision| as_of.max(self.seen) < seen_at;
         places.iter().any(|place| {
-            let limit = if let Place::Permits { limit, .. } = place { self.limits.get(limit) } else { None };
-            let mut lines = place.lines().into_iter().filter_map(|prefix| self.by_prefix.get(&prefix));
+            let limit = if let Place::Permits { limit, .. } = place {
+                self.limits.get(limit)
+            } else {
+                None
+            };
+            let mut lines = place
+                .lines()
+                .into_iter()
+                .filter_map(|prefix| self.by_prefix.get(&prefix));
             lines.any(|line| is_older(line.as_of)) || limit.is_some_and(|at| is_older(at.as_of))
         })
     }
 
-    /// Follows the contenders for a claim from here on. Known contenders are not read again, because each of their changes has to reach the waiting
-    /// clients. If there are too many others, it follows none.
-    pub(crate) fn watch(&mut self, claim: &FollowedClaim, reader: &Reader) -> Result<(), ReadError> {
+    /// Follows the contenders for a claim from here on. Known contenders are not read again,
+    /// because each of their changes has to reach the waiting clients. If there are too many
+    /// others, it follows none.
+    pub(crate) fn watch(
+        &mut self,
+        claim: &FollowedClaim,
+        reader: &Reader,
+    ) -> Result<(), ReadError> {
         let FollowedClaim { places, user, .. } = claim;
-        let is_new = |place: &&Place| place.lines().iter().any(|prefix| !self.by_prefix.contains_key(prefix));
+        let is_new = |place: &&Place| {
+            place
+                .lines()
+                .iter()
+                .any(|prefix| !self.by_prefix.contains_key(prefix))
+        };
         check_lines(reader, places.iter().filter(is_new).map(Place::line))?;
         for place in places {
             for prefix in place.lines() {
@@ -133,7 +158,11 @@ impl LocalContenders {
     /// Stops following the contenders on behalf of one claim.
     pub(crate) fn unwatch(&mut self, claim: &FollowedClaim) {
         for prefix in claim.places.iter().flat_map(Place::lines) {
-            if let Some(claims) = self.by_prefix.get_mut(&prefix).and_then(|line| line.watchers.get_mut(&claim.user)) {
+            if let Some(claims) = self
+                .by_prefix
+                .get_mut(&prefix)
+                .and_then(|line| line.watchers.get_mut(&claim.user))
+            {
                 *claims = claims.saturating_sub(1);
             }
         }
@@ -145,7 +174,8 @@ impl LocalContenders {
             line.watchers.retain(|_, claims| *claims > 0);
             !line.watchers.is_empty()
         });
-        self.limits.retain(|_, at| self.by_prefix.contains_key(&at.line));
+        self.limits
+            .retain(|_, at| self.by_prefix.contains_key(&at.line));
     }
 
     /// Whether a user may be above [`USER_WEIGHT_MAX`].
@@ -153,8 +183,9 @@ impl LocalContenders {
         self.room < 0
     }
 
-    /// Returns the prefixes that each user has to give up to keep within [`USER_WEIGHT_MAX`]. Each is that of the heaviest line in the
-    /// heaviest namespace, so the writers of a shared namespace end the waits there first.
+    /// Returns the prefixes that each user has to give up to keep within [`USER_WEIGHT_MAX`]. Each
+    /// is that of the heaviest line in the heaviest namespace, so the writers of a shared namespace
+    /// end the waits there first.
     pub(crate) fn take_excess(&mut self) -> BTreeMap<String, BTreeSet<Bytes>> {
         let mut by_user = BTreeMap::<&String, Vec<(i64, &Bytes)>>::new();
         for (prefix, line) in &self.by_prefix {
@@ -162,7 +193,8 @@ impl LocalContenders {
                 by_user.entry(user).or_default().push((line.weight, prefix));
             }
         }
-        let (mut excess, mut heaviest) = (BTreeMap::<String, BTreeSet<Bytes>>::new(), 0);
+        let mut excess = BTreeMap::<String, BTreeSet<Bytes>>::new();
+        let mut heaviest = 0;
         for (user, mut lines) in by_user {
             let mut total: i64 = lines.iter().map(|(weight, _)| weight).sum();
             // Nested lines can have the same estimate. The outer one then counts as heavier.
@@ -181,19 +213,30 @@ impl LocalContenders {
                     break;
                 }
                 total -= weight;
-                excess.entry(user.clone()).or_default().insert(prefix.clone());
+                excess
+                    .entry(user.clone())
+                    .or_default()
+                    .insert(prefix.clone());
             }
             heaviest = heaviest.max(total);
         }
         // The claims in these lines leave in steps, and the lines can grow meanwhile.
-        self.room = if excess.is_empty() { (USER_WEIGHT_MAX - heaviest).max(CHECKED_AFTER) } else { CHECKED_AFTER };
+        self.room = if excess.is_empty() {
+            (USER_WEIGHT_MAX - heaviest).max(CHECKED_AFTER)
+        } else {
+            CHECKED_AFTER
+        };
         excess
     }
 
     /// Estimates the weights of all lines without reading them, because changes were missed.
     pub(crate) fn estimate_weights(&mut self, reader: &Reader) {
         for (prefix, line) in &mut self.by_prefix {
-            line.weight = line.weight.max(reader.size_within(&KeyRange::prefix(prefix.clone())).weight());
+            line.weight = line.weight.max(
+                reader
+                    .size_within(&KeyRange::prefix(prefix.clone()))
+                    .weight(),
+            );
         }
         self.room = -1;
     }
@@ -201,13 +244,24 @@ impl LocalContenders {
     /// Reads everything again.
     pub(crate) fn reload(&mut self, reader: &Reader) -> Result<(), ReadError> {
         let prefixes: Vec<Bytes> = self.by_prefix.keys().cloned().collect();
-        prefixes.iter().try_for_each(|prefix| self.read_line(prefix, reader))?;
-        let limits: Vec<(Bytes, Bytes)> = self.limits.iter().map(|(key, at)| (key.clone(), at.line.clone())).collect();
-        limits.iter().try_for_each(|(key, line)| self.read_limit(key, line, reader))
+        prefixes
+            .iter()
+            .try_for_each(|prefix| self.read_line(prefix, reader))?;
+        let limits: Vec<(Bytes, Bytes)> = self
+            .limits
+            .iter()
+            .map(|(key, at)| (key.clone(), at.line.clone()))
+            .collect();
+        limits
+            .iter()
+            .try_for_each(|(key, line)| self.read_limit(key, line, reader))
     }
 
     fn read_line(&mut self, prefix: &Bytes, reader: &Reader) -> Result<(), ReadError> {
-        debug_assert!(prefix.ends_with(b"/"), "`follow` finds only prefixes that end with a slash");
+        debug_assert!(
+            prefix.ends_with(b"/"),
+            "`follow` finds only prefixes that end with a slash"
+        );
         let all = RangeRequest::new(KeyRange::prefix(prefix.clone()));
         let is_short = has_few_keys(reader, &all.range);
         let mut replace = || -> Result<(), ReadError> {
@@ -218,19 +272,30 @@ impl LocalContenders {
             }
             let ended = read.kvs.iter().filter(|kv| recipes::is_ended(&kv.value));
             let ended = ended.map(|kv| Bytes::copy_from_slice(&kv.key)).collect();
-            let line = self.by_prefix.entry(Bytes::copy_from_slice(prefix)).or_default();
+            let line = self
+                .by_prefix
+                .entry(Bytes::copy_from_slice(prefix))
+                .or_default();
             (line.queue, line.ended, line.as_of, line.moved) = (queue, ended, read.revision, true);
             line.weight = read.kvs.iter().map(DataSize::of).sum::<DataSize>().weight();
             self.room -= line.weight;
             Ok(())
         };
-        if is_short { replace() } else { beside_other_tasks(replace) }
+        if is_short {
+            replace()
+        } else {
+            beside_other_tasks(replace)
+        }
     }
 
     fn read_limit(&mut self, key: &Bytes, line: &Bytes, reader: &Reader) -> Result<(), ReadError> {
         let read = reader.range(&RangeRequest::new(KeyRange::Single(key.clone())))?;
         let limit = read.kvs.first().map(|kv| SemaphoreLimit::read(&kv.value));
-        let at = LimitAt { limit, as_of: read.revision, line: Bytes::copy_from_slice(line) };
+        let at = LimitAt {
+            limit,
+            as_of: read.revision,
+            line: Bytes::copy_from_slice(line),
+        };
         self.limits.insert(Bytes::copy_from_slice(key), at);
         if let Some(line) = self.by_prefix.get_mut(line) {
             line.moved = true;
@@ -243,7 +308,8 @@ impl LocalContenders {
         self.seen = revision;
     }
 
-    /// Follows one event of `revision`; adds the prefixes whose positions may have changed to `touched`. `search` is that of the batch.
+    /// Follows one event of `revision`; adds the prefixes whose positions may have changed to
+    /// `touched`. `search` is that of the batch.
     pub(crate) fn follow(
         &mut self,
         event: &Event,
@@ -253,7 +319,8 @@ impl LocalContenders {
     ) {
         let key = &event.kv.key;
         if let Some(at) = self.limits.get_mut(key).filter(|at| revision > at.as_of) {
-            at.limit = (event.kind == EventKind::Put).then(|| SemaphoreLimit::read(&event.kv.value));
+            at.limit =
+                (event.kind == EventKind::Put).then(|| SemaphoreLimit::read(&event.kv.value));
             touched.insert(at.line.clone());
         }
         let follow = |prefix: &Bytes, line: &mut Contenders| {
@@ -287,7 +354,10 @@ impl Contenders {
                 !event.is_create()
             }
             EventKind::Delete => {
-                let gone = event.previous.as_ref().expect("a live deletion has the previous version");
+                let gone = event
+                    .previous
+                    .as_ref()
+                    .expect("a live deletion has the previous version");
                 self.queue.remove(gone.create_revision, &gone.key);
                 self.ended.remove(&gone.key);
                 true

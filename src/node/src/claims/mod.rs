@@ -1,7 +1,9 @@
-//! Claims on locks, semaphores and elections: finding one, waiting for it, changing it, giving it up.
+//! Claims on locks, semaphores and elections: finding one, waiting for it, changing it, giving it
+//! up.
 //!
-//! `recipes` decides about claims when a command is applied. With this module, a client can wait for its claim and find it again. `acquire` makes
-//! claims: `claim_request` and `claim_outcome` are its input and output, and `claim_guard` gives up the claim of a client that hangs up.
+//! `recipes` decides about claims when a command is applied. With this module, a client can wait
+//! for its claim and find it again. `acquire` makes claims: `claim_request` and `claim_outcome` are
+//! its input and output, and `claim_guard` gives up the claim of a client that hangs up.
 
 pub(crate) mod acquire;
 pub(crate) mod candidacies;
@@ -22,7 +24,9 @@ use std::iter::once;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection, Revision, Right, Rights};
+use model::{
+    Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection, Revision, Right, Rights,
+};
 use recipes::{ClaimRecord, ClaimStatus, Claimed, GiveUp, GiveUpExtent, contender_key};
 use tokio::time::Instant;
 
@@ -45,13 +49,19 @@ impl Locks<'_> {
         self.check_lines(identity, once(prefix))
     }
 
-    /// Refuses lines that have more than [`LINE_KEYS_MAX`](crate::LINE_KEYS_MAX) keys together. Call it before a command that reads all keys with
-    /// these prefixes. A line that the client may not read does not count, because the answer would show its size. The command refuses that line.
+    /// Refuses lines that have more than [`LINE_KEYS_MAX`](crate::LINE_KEYS_MAX) keys together.
+    /// Call it before a command that reads all keys with these prefixes. A line that the client may
+    /// not read does not count, because the answer would show its size. The command refuses that
+    /// line.
     ///
     /// # Errors
     ///
     /// [`Rejection::RequestTooLarge`]; see [`Error`].
-    pub fn check_lines<'l>(self, identity: &Identity, prefixes: impl Iterator<Item = &'l Bytes>) -> Result<(), Error> {
+    pub fn check_lines<'l>(
+        self,
+        identity: &Identity,
+        prefixes: impl Iterator<Item = &'l Bytes>,
+    ) -> Result<(), Error> {
         let readable = prefixes.filter(|prefix| self.permit_line(identity, prefix).is_ok());
         contender_limit::check_lines(&self.handle.context().reader, readable).map_err(Error::from)
     }
@@ -62,7 +72,11 @@ impl Locks<'_> {
     ///
     /// As [`AccessControl::permit_read`](crate::AccessControl::permit_read).
     pub fn permit_claim(self, identity: &Identity, claim: &Claim) -> Result<(), Rejection> {
-        self.handle.auth().current().present_rights(identity).and_then(rights_to(claim))
+        self.handle
+            .auth()
+            .current()
+            .present_rights(identity)
+            .and_then(rights_to(claim))
     }
 
     /// Returns the claim of a session, if it has one.
@@ -92,22 +106,37 @@ impl Locks<'_> {
         lease: LeaseId,
     ) -> Result<Option<Claim>, Error> {
         match thing {
-            Claimable::Ranked { prefix } => self.handle.elections().candidacy(identity, prefix, lease).await,
-            _ => Ok(self.look_at_claim(identity, thing, lease, NotifyOn::Decision).await?.map(|(claim, _)| claim)),
+            Claimable::Ranked { prefix } => {
+                self.handle
+                    .elections()
+                    .candidacy(identity, prefix, lease)
+                    .await
+            }
+            _ => Ok(self
+                .look_at_claim(identity, thing, lease, NotifyOn::Decision)
+                .await?
+                .map(|(claim, _)| claim)),
         }
     }
 
-    /// The fencing token that a claim has while it holds, by the local state. It works for lines of any length. A candidacy in a priority
-    /// election has none, because it gets its token when it leads.
-    pub async fn token_of(self, identity: &Identity, thing: &Claimable, lease: LeaseId) -> Option<Revision> {
+    /// The fencing token that a claim has while it holds, by the local state. It works for lines of
+    /// any length. A candidacy in a priority election has none, because it gets its token when it
+    /// leads.
+    pub async fn token_of(
+        self,
+        identity: &Identity,
+        thing: &Claimable,
+        lease: LeaseId,
+    ) -> Option<Revision> {
         if matches!(thing, Claimable::Ranked { .. }) {
             return None;
         }
         Some(self.read_claim(identity, thing, lease).await.ok()??.token)
     }
 
-    /// Waits until the claim of a session is decided, at most for `wait`, and returns the claim. If the client sends the number of claims that were
-    /// before its own (`known`), the wait also ends when that number changes. The session is renewed meanwhile.
+    /// Waits until the claim of a session is decided, at most for `wait`, and returns the claim. If
+    /// the client sends the number of claims that were before its own (`known`), the wait also ends
+    /// when that number changes. The session is renewed meanwhile.
     ///
     /// # Errors
     ///
@@ -122,41 +151,90 @@ impl Locks<'_> {
     ) -> Result<Option<Claim>, Error> {
         self.handle.confirm_reads().await?;
         let mut permission = self.handle.auth().watch_permission(identity);
-        // The member ends the claim of an owner that loses its rights. A client that never had them only looks. A claim that is newer
-        // than this check can belong to another client's session with the same id.
+        // The member ends the claim of an owner that loses its rights. A client that never had them
+        // only looks. A claim that is newer than this check can belong to another client's session
+        // with the same id.
         let since = self.handle.revision();
-        let is_own =
-            self.handle.leases().info(lease).is_some_and(|info| !info.owner.is_empty() && identity.owns(&info.owner))
-                && self.handle.auth().permit_renewal(identity, lease).is_ok();
+        let is_own = self
+            .handle
+            .leases()
+            .info(lease)
+            .is_some_and(|info| !info.owner.is_empty() && identity.owns(&info.owner))
+            && self.handle.auth().permit_renewal(identity, lease).is_ok();
         let auth = self.handle.auth().current();
         if let Claimable::Ranked { prefix } = thing {
             let key = contender_key(&candidates(prefix), lease);
-            let has_place =
-                auth.present_rights(identity).and_then(|rights| rights.may_have_place(prefix, &key)).is_ok();
+            let has_place = auth
+                .present_rights(identity)
+                .and_then(|rights| rights.may_have_place(prefix, &key))
+                .is_ok();
             drop(auth);
             if is_own && has_place {
-                let read = RangeRequest { serializable: true, ..RangeRequest::new(KeyRange::Single(key)) };
-                let found = self.handle.range(&Identity::cluster(), read).await?.kvs.pop();
-                let own = found.map(|kv| kv.create_revision).filter(|created| *created <= since);
-                let wait = self.handle.elections().wait_for_turn(&mut permission, own, prefix, lease, since, wait);
+                let read = RangeRequest {
+                    serializable: true,
+                    ..RangeRequest::new(KeyRange::Single(key))
+                };
+                let found = self
+                    .handle
+                    .range(&Identity::cluster(), read)
+                    .await?
+                    .kvs
+                    .pop();
+                let own = found
+                    .map(|kv| kv.create_revision)
+                    .filter(|created| *created <= since);
+                let wait = self.handle.elections().wait_for_turn(
+                    &mut permission,
+                    own,
+                    prefix,
+                    lease,
+                    since,
+                    wait,
+                );
                 return Box::pin(wait).await;
             }
-            let wait =
-                Box::pin(self.handle.elections().wait_to_lead(identity, prefix, lease, self.handle.revision(), wait));
-            return self.handle.sessions().while_renewing(identity, lease, wait).await;
+            let wait = Box::pin(self.handle.elections().wait_to_lead(
+                identity,
+                prefix,
+                lease,
+                self.handle.revision(),
+                wait,
+            ));
+            return self
+                .handle
+                .sessions()
+                .while_renewing(identity, lease, wait)
+                .await;
         }
         let deadline = Instant::now() + wait;
-        let notify_on = if known.is_some() { NotifyOn::Moves } else { NotifyOn::Decision };
-        let found = self.look_at_claim(identity, thing, lease, notify_on).await?;
-        let Some((claim, mut watched)) = found else { return Ok(None) };
-        let has_place = auth.present_rights(identity).and_then(rights_to(&claim)).is_ok();
+        let notify_on = if known.is_some() {
+            NotifyOn::Moves
+        } else {
+            NotifyOn::Decision
+        };
+        let found = self
+            .look_at_claim(identity, thing, lease, notify_on)
+            .await?;
+        let Some((claim, mut watched)) = found else {
+            return Ok(None);
+        };
+        let has_place = auth
+            .present_rights(identity)
+            .and_then(rights_to(&claim))
+            .is_ok();
         drop(auth);
         let news = news(&mut watched, known, deadline);
         let state = if is_own && has_place && !claim.is_held() {
-            self.wait_in_line(&mut permission, claim.token <= since, &claim, news).await?
+            self.wait_in_line(&mut permission, claim.token <= since, &claim, news)
+                .await?
         } else {
             let may_read = |rights: &Rights| rights.may_with_key(Right::Read, &claim.record);
-            permission.during(may_read, self.handle.sessions().while_renewing(identity, lease, news)).await?
+            permission
+                .during(
+                    may_read,
+                    self.handle.sessions().while_renewing(identity, lease, news),
+                )
+                .await?
         };
         Ok(state.map(|status| match status {
             ClaimStatus::Granted if claim.is_held() => claim,
@@ -173,15 +251,18 @@ impl Locks<'_> {
     pub async fn wait_until_decided(self, identity: &Identity, claim: &Claim) -> Result<(), Error> {
         // After a channel has closed, the next request returns the reason, if it still applies.
         loop {
-            let mut watched = self.watch_claim(identity, claim, NotifyOn::Decision).await?;
+            let mut watched = self
+                .watch_claim(identity, claim, NotifyOn::Decision)
+                .await?;
             if watched.state.wait_for(is_decided).await.is_ok() {
                 return Ok(());
             }
         }
     }
 
-    /// Waits for a change of the client's own claim, and renews its session. If the client loses the right to the claim meanwhile, the request is
-    /// refused and the claim is [taken back](Self::take_back), even if it holds by then.
+    /// Waits for a change of the client's own claim, and renews its session. If the client loses
+    /// the right to the claim meanwhile, the request is refused and the claim is [taken
+    /// back](Self::take_back), even if it holds by then.
     async fn wait_in_line(
         self,
         permission: &mut PermissionWatch,
@@ -190,7 +271,10 @@ impl Locks<'_> {
         news: impl Future<Output = ClaimState>,
     ) -> Result<ClaimState, Rejection> {
         let identity = permission.identity().clone();
-        let wait = self.handle.sessions().while_renewing(&identity, claim.lease, news);
+        let wait = self
+            .handle
+            .sessions()
+            .while_renewing(&identity, claim.lease, news);
         let waited = permission.during(rights_to(claim), wait).await;
         if waited.is_err() {
             self.take_back(&identity, could_end_session, claim).await;
@@ -198,17 +282,26 @@ impl Locks<'_> {
         waited
     }
 
-    /// Gives up a claim whose client has lost the right to it. The member acts with all rights, and a session can end with its claim. So the
-    /// client must have had the right to the claim, which recipes check, and the right to end the session. The claim of an expired token stays.
+    /// Gives up a claim whose client has lost the right to it. The member acts with all rights, and
+    /// a session can end with its claim. So the client must have had the right to the claim, which
+    /// recipes check, and the right to end the session. The claim of an expired token stays.
     async fn take_back(self, identity: &Identity, could_end_session: bool, claim: &Claim) {
         if !could_end_session || self.handle.auth().has_merely_expired(identity) {
             return;
         }
-        let (member, identity) = (self.handle.clone(), identity.clone());
-        let (record, token, lease, executed) = (claim.record.clone(), claim.token, claim.lease, claim.revision);
+        let member = self.handle.clone();
+        let identity = identity.clone();
+        let record = claim.record.clone();
+        let token = claim.token;
+        let lease = claim.lease;
+        let executed = claim.revision;
         // In a separate task, because the client can hang up now.
         let given_back = tokio::spawn(async move {
-            let give_up = GiveUp { record, token: Some(token), extent: GiveUpExtent::Whole };
+            let give_up = GiveUp {
+                record,
+                token: Some(token),
+                extent: GiveUpExtent::Whole,
+            };
             let run = || async {
                 member.give_up_for(&identity, lease, give_up).await?;
                 member.forget_request(&identity, executed).await
@@ -225,13 +318,31 @@ impl Locks<'_> {
 
     /// Refuses a client that may not read all keys of a line.
     fn permit_line(self, identity: &Identity, prefix: &Bytes) -> Result<(), Rejection> {
-        self.handle.auth().permit_read(identity, &KeyRange::prefix(prefix.clone()))
+        self.handle
+            .auth()
+            .permit_read(identity, &KeyRange::prefix(prefix.clone()))
     }
 
-    async fn watch_claim(self, identity: &Identity, claim: &Claim, notify_on: NotifyOn) -> Result<ClaimWatch, Error> {
-        let (places, user, seen_at) = (claim.places.clone(), identity.tenant().to_owned(), claim.revision);
-        let claim = FollowedClaim { token: claim.token, lease: claim.lease, places, user };
-        let followed = ClaimToWatch { claim, seen_at, notify_on };
+    async fn watch_claim(
+        self,
+        identity: &Identity,
+        claim: &Claim,
+        notify_on: NotifyOn,
+    ) -> Result<ClaimWatch, Error> {
+        let places = claim.places.clone();
+        let user = identity.tenant().to_owned();
+        let seen_at = claim.revision;
+        let claim = FollowedClaim {
+            token: claim.token,
+            lease: claim.lease,
+            places,
+            user,
+        };
+        let followed = ClaimToWatch {
+            claim,
+            seen_at,
+            notify_on,
+        };
         self.handle.inner().waiters.watch(followed).await
     }
 
@@ -242,9 +353,13 @@ impl Locks<'_> {
         lease: LeaseId,
         notify_on: NotifyOn,
     ) -> Result<Option<(Claim, ClaimWatch)>, Error> {
-        let Some(mut claim) = self.read_claim(identity, thing, lease).await? else { return Ok(None) };
+        let Some(mut claim) = self.read_claim(identity, thing, lease).await? else {
+            return Ok(None);
+        };
         let watched = self.watch_claim(identity, &claim, notify_on).await?;
-        let Some(status) = *watched.state.borrow() else { return Ok(None) };
+        let Some(status) = *watched.state.borrow() else {
+            return Ok(None);
+        };
         claim.status = status;
         if !claim.is_held() {
             claim.holder = self.first_in_line(identity, &watched).await?;
@@ -253,38 +368,84 @@ impl Locks<'_> {
     }
 
     /// Reads the keys of a claim, but not its lines. So the status of the result is not valid.
-    async fn read_claim(self, identity: &Identity, thing: &Claimable, lease: LeaseId) -> Result<Option<Claim>, Error> {
+    async fn read_claim(
+        self,
+        identity: &Identity,
+        thing: &Claimable,
+        lease: LeaseId,
+    ) -> Result<Option<Claim>, Error> {
         let record_key = thing.record_key(lease);
-        let here =
-            |key: &Bytes| RangeRequest { serializable: true, ..RangeRequest::new(KeyRange::Single(key.clone())) };
+        let here = |key: &Bytes| RangeRequest {
+            serializable: true,
+            ..RangeRequest::new(KeyRange::Single(key.clone()))
+        };
         let read = self.handle.range(identity, here(&record_key)).await?;
-        // A lock that stays taken after the end of its session is no longer a claim of that session.
-        let record = read.kvs.into_iter().next().filter(|record| !recipes::is_ended(&record.value));
-        let Some(record) = record else { return Ok(None) };
+        // A lock that stays taken after the end of its session is no longer a claim of that
+        // session.
+        let record = read
+            .kvs
+            .into_iter()
+            .next()
+            .filter(|record| !recipes::is_ended(&record.value));
+        let Some(record) = record else {
+            return Ok(None);
+        };
         let places = thing.places(&ClaimRecord::read(&record.value));
-        // A client can have written the record, and the waiters task reads its lines with all rights.
-        places.iter().try_for_each(|place| self.permit_line(identity, place.line()))?;
-        // Only a client writes a separate record without a lease. It could write thousands of them for the same keys.
+        // A client can have written the record, and the waiters task reads its lines with all
+        // rights.
+        places
+            .iter()
+            .try_for_each(|place| self.permit_line(identity, place.line()))?;
+        // Only a client writes a separate record without a lease. It could write thousands of them
+        // for the same keys.
         if record.lease == LeaseId::NONE && recipes::lists_keys(&record.key) {
             return Ok(None);
         }
-        let Some(key) = places.first().map(|place| place.key(lease)) else { return Ok(None) };
+        let Some(key) = places.first().map(|place| place.key(lease)) else {
+            return Ok(None);
+        };
         let mut token = record.create_revision;
         if key != record_key {
-            let first = self.handle.range(identity, here(&key).at(read.revision)).await?;
+            let first = self
+                .handle
+                .range(identity, here(&key).at(read.revision))
+                .await?;
             // Another client can have written a record on another lease.
-            let Some(first) = first.kvs.into_iter().find(|first| first.lease == record.lease) else { return Ok(None) };
+            let Some(first) = first
+                .kvs
+                .into_iter()
+                .find(|first| first.lease == record.lease)
+            else {
+                return Ok(None);
+            };
             token = first.create_revision;
         }
-        // A claim's key names its session. The lease that the key is attached to can be another one.
-        let claimed = Claimed { key, token, lease, value: record.value, status: ClaimStatus::Granted, holder: None };
+        // A claim's key names its session. The lease that the key is attached to can be another
+        // one.
+        let claimed = Claimed {
+            key,
+            token,
+            lease,
+            value: record.value,
+            status: ClaimStatus::Granted,
+            holder: None,
+        };
         Ok(Some(Claim::new(record_key, places, claimed, read.revision)))
     }
 
     /// Returns the first claim of the line in which a claim waits.
-    async fn first_in_line(self, identity: &Identity, watched: &ClaimWatch) -> Result<Option<KeyValue>, Error> {
-        let Some(head) = watched.head.clone() else { return Ok(None) };
-        let head = RangeRequest { serializable: true, ..RangeRequest::new(KeyRange::Single(head)) };
+    async fn first_in_line(
+        self,
+        identity: &Identity,
+        watched: &ClaimWatch,
+    ) -> Result<Option<KeyValue>, Error> {
+        let Some(head) = watched.head.clone() else {
+            return Ok(None);
+        };
+        let head = RangeRequest {
+            serializable: true,
+            ..RangeRequest::new(KeyRange::Single(head))
+        };
         Ok(self.handle.range(identity, head).await?.kvs.pop())
     }
 }
@@ -293,19 +454,27 @@ impl Locks<'_> {
 fn rights_to(claim: &Claim) -> impl Fn(&Rights) -> Result<(), Rejection> {
     move |rights: &Rights| {
         rights.may_take_part(&claim.record)?;
-        claim.places.iter().try_for_each(|place| rights.may_have_place(place.line(), &place.key(claim.lease)))
+        claim
+            .places
+            .iter()
+            .try_for_each(|place| rights.may_have_place(place.line(), &place.key(claim.lease)))
     }
 }
 
-/// Waits until the claim is decided, or until the number of claims before it differs from `known`, at most until `deadline`. If the channel closes
-/// without a change, the member stops or the user follows too many contenders. That counts as a timeout.
+/// Waits until the claim is decided, or until the number of claims before it differs from `known`,
+/// at most until `deadline`. If the channel closes without a change, the member stops or the user
+/// follows too many contenders. That counts as a timeout.
 async fn news(watched: &mut ClaimWatch, known: Option<usize>, deadline: Instant) -> ClaimState {
     let is_news = |state: &ClaimState| match (state, known) {
         (Some(ClaimStatus::Queued { ahead }), Some(known)) => *ahead != known,
         (state, _) => is_decided(state),
     };
     let news = watched.state.wait_for(is_news);
-    let state = wait_for_clients(deadline, news).await.ok().and_then(Result::ok).map(|state| *state);
+    let state = wait_for_clients(deadline, news)
+        .await
+        .ok()
+        .and_then(Result::ok)
+        .map(|state| *state);
     state.unwrap_or_else(|| *watched.state.borrow())
 }
 

@@ -1,7 +1,8 @@
-//! Events of one session: keys that are attached to its lease or leave it, changes of its TTL, and its end.
+//! Events of one session: keys that are attached to its lease or leave it, changes of its TTL, and
+//! its end.
 //!
-//! A feed is bounded. It ends if its reader does not keep up, and all feeds end if this member missed changes. The reader then reads the state
-//! and opens a new feed.
+//! A feed is bounded. It ends if its reader does not keep up, and all feeds end if this member
+//! missed changes. The reader then reads the state and opens a new feed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +30,8 @@ const LARGE_FACTS_MAX: usize = 8;
 pub enum SessionFact {
     /// A revision that attached keys to its lease or detached them.
     Changed(Arc<SessionChange>),
-    /// Its remaining life was shortened until the next renewal, or the leader has saved it in the log.
+    /// Its remaining life was shortened until the next renewal, or the leader has saved it in the
+    /// log.
     Shortened {
         /// Remaining life in seconds at that time.
         remaining: i64,
@@ -43,7 +45,8 @@ pub enum SessionFact {
     Ended,
 }
 
-/// The changes of one revision on the lease of a session. It has copies, because the events share their memory with whole requests.
+/// The changes of one revision on the lease of a session. It has copies, because the events share
+/// their memory with whole requests.
 #[derive(Debug, Default)]
 pub struct SessionChange {
     /// The changed keys, until they exceed [`FACT_BYTES_MAX`].
@@ -55,7 +58,8 @@ pub struct SessionChange {
 }
 
 impl SessionChange {
-    /// Whether a key of the session with this prefix may have changed. After a large change it is true for all prefixes.
+    /// Whether a key of the session with this prefix may have changed. After a large change it is
+    /// true for all prefixes.
     #[must_use]
     pub fn touches(&self, prefix: &[u8]) -> bool {
         self.bytes > FACT_BYTES_MAX || self.keys.iter().any(|key| key.starts_with(prefix))
@@ -64,11 +68,15 @@ impl SessionChange {
     /// The value of the notice that was written at this key.
     #[must_use]
     pub fn notice(&self, key: &[u8]) -> Option<&[u8]> {
-        self.notice.as_ref().filter(|(written, _)| **written == *key).map(|(_, value)| &value[..])
+        self.notice
+            .as_ref()
+            .filter(|(written, _)| **written == *key)
+            .map(|(_, value)| &value[..])
     }
 
     fn add(&mut self, lease: LeaseId, event: &Event) {
-        let (key, value) = (&event.kv.key, &event.kv.value);
+        let key = &event.kv.key;
+        let value = &event.kv.value;
         self.bytes += KEY_BYTES + key.len();
         if self.bytes <= FACT_BYTES_MAX {
             self.keys.push(Bytes::copy_from_slice(key));
@@ -85,11 +93,14 @@ impl SessionChange {
     }
 
     fn has_large_notice(&self) -> bool {
-        self.notice.as_ref().is_some_and(|(key, value)| key.len() + value.len() >= FACT_BYTES_MAX)
+        self.notice
+            .as_ref()
+            .is_some_and(|(key, value)| key.len() + value.len() >= FACT_BYTES_MAX)
     }
 }
 
-/// Events of one session, in order. It ends after [`SessionFact::Ended`], or because events were missed.
+/// Events of one session, in order. It ends after [`SessionFact::Ended`], or because events were
+/// missed.
 pub type SessionFeed = mpsc::Receiver<SessionFact>;
 
 /// Feeds of all sessions that clients of this member follow.
@@ -119,10 +130,15 @@ impl SessionFeeds {
                     self.notify(id, &SessionFact::Ended);
                     self.by_lease.remove(&id);
                 }
-                LeaseChange::Checkpointed { id, remaining: remaining @ 1.. } => {
+                LeaseChange::Checkpointed {
+                    id,
+                    remaining: remaining @ 1..,
+                } => {
                     self.notify(id, &SessionFact::Shortened { remaining });
                 }
-                LeaseChange::TtlChanged { id, ttl } => self.notify(id, &SessionFact::TtlChanged { ttl }),
+                LeaseChange::TtlChanged { id, ttl } => {
+                    self.notify(id, &SessionFact::TtlChanged { ttl })
+                }
                 LeaseChange::Checkpointed { .. } | LeaseChange::Granted { .. } => {}
             }
         }
@@ -132,8 +148,13 @@ impl SessionFeeds {
         let mut by_lease = BTreeMap::<LeaseId, SessionChange>::new();
         for event in change.events.iter() {
             let before = event.previous.as_ref().map(|previous| previous.lease);
-            let now = (event.kind == EventKind::Put && before != Some(event.kv.lease)).then_some(event.kv.lease);
-            for lease in before.into_iter().chain(now).filter(|lease| self.by_lease.contains_key(lease)) {
+            let now = (event.kind == EventKind::Put && before != Some(event.kv.lease))
+                .then_some(event.kv.lease);
+            for lease in before
+                .into_iter()
+                .chain(now)
+                .filter(|lease| self.by_lease.contains_key(lease))
+            {
                 by_lease.entry(lease).or_default().add(lease, event);
             }
         }
@@ -175,7 +196,14 @@ mod tests {
 
     fn batch(events: Vec<Event>, leases: Vec<LeaseChange>) -> AppliedBatch {
         let revision = Revision::new(2);
-        let changes = if events.is_empty() { vec![] } else { vec![Change { revision, events: events.into() }] };
+        let changes = if events.is_empty() {
+            vec![]
+        } else {
+            vec![Change {
+                revision,
+                events: events.into(),
+            }]
+        };
         AppliedBatch {
             applied: LogId::default(),
             revision,
@@ -191,9 +219,19 @@ mod tests {
     }
 
     fn put_at(key: &str, value_bytes: usize, lease: i64) -> Event {
-        let (key, value) = (key.to_owned().into(), vec![0; value_bytes].into());
-        let kv = KeyValue { key, value, lease: LeaseId::new(lease), ..KeyValue::default() };
-        Event { kind: EventKind::Put, kv, previous: None }
+        let key = key.to_owned().into();
+        let value = vec![0; value_bytes].into();
+        let kv = KeyValue {
+            key,
+            value,
+            lease: LeaseId::new(lease),
+            ..KeyValue::default()
+        };
+        Event {
+            kind: EventKind::Put,
+            kv,
+            previous: None,
+        }
     }
 
     #[tokio::test]
@@ -203,14 +241,28 @@ mod tests {
         feeds.follow(&batch(vec![put(8)], vec![]));
         feeds.follow(&batch(vec![put(8), put(7)], vec![]));
         let id = LeaseId::new(7);
-        feeds.follow(&batch(vec![], vec![LeaseChange::Checkpointed { id, remaining: 0 }]));
-        feeds.follow(&batch(vec![], vec![LeaseChange::Checkpointed { id, remaining: 2 }]));
+        feeds.follow(&batch(
+            vec![],
+            vec![LeaseChange::Checkpointed { id, remaining: 0 }],
+        ));
+        feeds.follow(&batch(
+            vec![],
+            vec![LeaseChange::Checkpointed { id, remaining: 2 }],
+        ));
         feeds.follow(&batch(vec![], vec![LeaseChange::TtlChanged { id, ttl: 5 }]));
         feeds.follow(&batch(vec![], vec![LeaseChange::Revoked { id }]));
-        let Some(SessionFact::Changed(change)) = feed.recv().await else { panic!("a change") };
+        let Some(SessionFact::Changed(change)) = feed.recv().await else {
+            panic!("a change")
+        };
         assert!(change.touches(b"k7") && !change.touches(b"k8"));
-        assert!(matches!(feed.recv().await, Some(SessionFact::Shortened { remaining: 2 })));
-        assert!(matches!(feed.recv().await, Some(SessionFact::TtlChanged { ttl: 5 })));
+        assert!(matches!(
+            feed.recv().await,
+            Some(SessionFact::Shortened { remaining: 2 })
+        ));
+        assert!(matches!(
+            feed.recv().await,
+            Some(SessionFact::TtlChanged { ttl: 5 })
+        ));
         assert!(matches!(feed.recv().await, Some(SessionFact::Ended)));
         assert!(feed.recv().await.is_none());
         assert!(feeds.by_lease.is_empty());
@@ -220,12 +272,16 @@ mod tests {
     fn a_feed_keeps_little_of_a_large_change() {
         let mut feeds = SessionFeeds::default();
         let mut feed = feeds.open(LeaseId::new(7));
-        let mut events: Vec<Event> = (0..1000).map(|nth| put_at(&nth.to_string(), 100, 7)).collect();
+        let mut events: Vec<Event> = (0..1000)
+            .map(|nth| put_at(&nth.to_string(), 100, 7))
+            .collect();
         events.push(put_at("/a/_notices/7", 3, 7));
         let large = batch(events, vec![]);
         feeds.follow(&large);
         assert_eq!(Arc::strong_count(&large.changes[0].events), 1);
-        let Ok(SessionFact::Changed(change)) = feed.try_recv() else { panic!("a change") };
+        let Ok(SessionFact::Changed(change)) = feed.try_recv() else {
+            panic!("a change")
+        };
         assert!(change.keys.len() <= FACT_BYTES_MAX / KEY_BYTES && change.touches(b"999"));
         assert_eq!(change.notice(b"/a/_notices/7").map(<[u8]>::len), Some(3));
         assert_eq!(change.notice(b"/b/_notices/7"), None);
@@ -236,8 +292,16 @@ mod tests {
         let mut feeds = SessionFeeds::default();
         let mut feed = feeds.open(LeaseId::new(7));
         let previous = Some(put_at("/a/_notices/7", 3, 7).kv);
-        feeds.follow(&batch(vec![Event { previous, ..put_at("/a/_notices/7", 3, 0) }], vec![]));
-        let Ok(SessionFact::Changed(change)) = feed.try_recv() else { panic!("a change") };
+        feeds.follow(&batch(
+            vec![Event {
+                previous,
+                ..put_at("/a/_notices/7", 3, 0)
+            }],
+            vec![],
+        ));
+        let Ok(SessionFact::Changed(change)) = feed.try_recv() else {
+            panic!("a change")
+        };
         assert_eq!(change.notice(b"/a/_notices/7"), None);
     }
 
@@ -246,7 +310,10 @@ mod tests {
         let mut feeds = SessionFeeds::default();
         let feed = feeds.open(LeaseId::new(7));
         for _ in 0..=LARGE_FACTS_MAX {
-            feeds.follow(&batch(vec![put_at("/a/_notices/7", FACT_BYTES_MAX, 7)], vec![]));
+            feeds.follow(&batch(
+                vec![put_at("/a/_notices/7", FACT_BYTES_MAX, 7)],
+                vec![],
+            ));
         }
         assert!(feed.is_closed());
         assert_eq!(feed.len(), LARGE_FACTS_MAX);

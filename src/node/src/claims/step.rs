@@ -1,4 +1,5 @@
-//! Limit for the work of the [waiters task](super::waiters) in one step. Other changes, requests and tasks go first after each step.
+//! Limit for the work of the [waiters task](super::waiters) in one step. Other changes, requests
+//! and tasks go first after each step.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,8 @@ use crate::claims::local_contenders::FollowedClaim;
 /// Number of places that the task handles in one step: about 50 ms on a slow machine.
 pub(super) const STEP_PLACES: usize = 4096;
 
-/// The places that the task has handled for one batch of changes. Each user has its own limit, so no user delays the hand-overs of another.
+/// The places that the task has handled for one batch of changes. Each user has its own limit, so
+/// no user delays the hand-overs of another.
 #[derive(Debug, Default)]
 pub(super) struct Step(BTreeMap<String, usize>);
 

@@ -1,18 +1,23 @@
 //! Waiting claims of this member: notifies their clients when they hold, move up, or are lost.
 //!
-//! A task follows the applied changes and keeps the contenders of the resources that a client waits for here (`local_contenders`). It decides
-//! nothing: whether a claim holds is a function of committed keys, and this task uses the function that the state machine uses. A hand-over
-//! therefore costs the commit of the release, and wakes only the claims that now hold: the next of a mutex, the next readers of a read-write
-//! lock, as many as fit into a semaphore. A claim on several resources is woken when it holds all of them.
+//! A task follows the applied changes and keeps the contenders of the resources that a client waits
+//! for here (`local_contenders`). It decides nothing: whether a claim holds is a function of
+//! committed keys, and this task uses the function that the state machine uses. A hand-over
+//! therefore costs the commit of the release, and wakes only the claims that now hold: the next of
+//! a mutex, the next readers of a read-write lock, as many as fit into a semaphore. A claim on
+//! several resources is woken when it holds all of them.
 //!
-//! Invariants: a claim is in the `waiting` of each of its resources while its last notification was that it waits; a claim that was notified of its
-//! loss is no longer followed.
+//! Invariants: a claim is in the `waiting` of each of its resources while its last notification was
+//! that it waits; a claim that was notified of its loss is no longer followed.
 //!
-//! The lines of one user have a limit. Beyond it, the task closes the channels of the user's claims in the heaviest lines.
+//! The lines of one user have a limit. Beyond it, the task closes the channels of the user's claims
+//! in the heaviest lines.
 //!
-//! One change can decide or end a hundred thousand claims. The task handles the first ones at once, and leaves the others to its sweep.
+//! One change can decide or end a hundred thousand claims. The task handles the first ones at once,
+//! and leaves the others to its sweep.
 //!
-//! The task answers the requests of all users in their order, and may read long lines for each. So the queued requests of one user have a limit too.
+//! The task answers the requests of all users in their order, and may read long lines for each. So
+//! the queued requests of one user have a limit too.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,7 +51,8 @@ use crate::tasks::Tasks;
 /// Maximum number of queued requests for the task.
 const REQUESTS_MAX: usize = 4096;
 
-/// Maximum weight of the lines in the queued requests of one user, with authentication. One request always fits.
+/// Maximum weight of the lines in the queued requests of one user, with authentication. One request
+/// always fits.
 const QUEUED_WEIGHT_MAX: u32 = if cfg!(test) { 1_000 } else { 20_000 };
 
 /// Weight of each of these lines in addition to its estimate, which lacks the edges.
@@ -55,7 +61,8 @@ const LINE_WEIGHT: i64 = 100;
 /// Duration of an answer after which its user pauses for the same time.
 const LONG_ANSWER: Duration = Duration::from_millis(5);
 
-/// Number of waiting claims at the front that are notified of each move at once; the others are notified once a second.
+/// Number of waiting claims at the front that are notified of each move at once; the others are
+/// notified once a second.
 const NOTIFIED_AT_ONCE: usize = 16;
 
 /// Interval of notifications for claims further back, and of the removal of closed followers.
@@ -64,13 +71,15 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Error of a wait that the task has ended, because its user follows too many contenders.
 pub(crate) const TOO_MANY_CONTENDERS: Error = Error::LimitReached("followed claims");
 
-/// Status of a claim. `None`: the claim was released or is broken, or its session ended. No status follows.
+/// Status of a claim. `None`: the claim was released or is broken, or its session ended. No status
+/// follows.
 pub(crate) type ClaimState = Option<ClaimStatus>;
 
 /// Watch of a claim.
 #[derive(Debug)]
 pub(crate) struct ClaimWatch {
-    /// State of the claim. The channel closes after `None`, and also for [`TOO_MANY_CONTENDERS`] and when the member stops.
+    /// State of the claim. The channel closes after `None`, and also for [`TOO_MANY_CONTENDERS`]
+    /// and when the member stops.
     pub(crate) state: latest::Receiver<ClaimState>,
     /// Key of the first claim in the line in which it waits.
     pub(crate) head: Option<Bytes>,
@@ -95,7 +104,8 @@ pub(crate) struct ClaimToWatch {
 /// Changes that wake the follower of a claim. Its state can be read at any time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NotifyOn {
-    /// Only when the claim holds or is lost. Each hand-over moves all waiting claims, so notifications of moves would wake all followers.
+    /// Only when the claim holds or is lost. Each hand-over moves all waiting claims, so
+    /// notifications of moves would wake all followers.
     Decision,
     /// Each change of its position.
     Moves,
@@ -128,20 +138,35 @@ impl WaitersHandle {
         if claim.claim.user.is_empty() {
             return self.ask(claim, None).await;
         }
-        let (turns, weight) = (self.turns.of(claim.claim.user.as_bytes()), self.queued_weight(&claim.claim));
+        let turns = self.turns.of(claim.claim.user.as_bytes());
+        let weight = self.queued_weight(&claim.claim);
         if let Ok(turn) = Arc::clone(&turns).try_acquire_many_owned(weight) {
             return self.ask(claim, Some(turn)).await;
         }
         let handle = self.clone();
-        let in_turn = async move { handle.ask(claim, turns.acquire_many_owned(weight).await.ok()).await };
+        let in_turn = async move {
+            handle
+                .ask(claim, turns.acquire_many_owned(weight).await.ok())
+                .await
+        };
         // On the heap, because each request has this future.
         Box::pin(in_own_task(in_turn)).await
     }
 
-    async fn ask(&self, claim: ClaimToWatch, turn: Option<OwnedSemaphorePermit>) -> Result<ClaimWatch, Error> {
+    async fn ask(
+        &self,
+        claim: ClaimToWatch,
+        turn: Option<OwnedSemaphorePermit>,
+    ) -> Result<ClaimWatch, Error> {
         let (answer, answered) = oneshot::channel();
-        let request = Request::Claim { claim, answer, turn };
-        send_to_shared(&self.requests, request).await.map_err(|_| Unavailable::Stopped)?;
+        let request = Request::Claim {
+            claim,
+            answer,
+            turn,
+        };
+        send_to_shared(&self.requests, request)
+            .await
+            .map_err(|_| Unavailable::Stopped)?;
         answered.await.map_err(|_| Unavailable::Stopped)?
     }
 
@@ -149,7 +174,9 @@ impl WaitersHandle {
     fn queued_weight(&self, claim: &FollowedClaim) -> u32 {
         let weight_of = |place: &Place| {
             let line = KeyRange::prefix(place.line().clone());
-            LINE_WEIGHT + self.reader.size_within(&line).weight() + self.reader.garbage_within(&line)
+            LINE_WEIGHT
+                + self.reader.size_within(&line).weight()
+                + self.reader.garbage_within(&line)
         };
         let weight: i64 = claim.places.iter().map(weight_of).sum();
         u32::try_from(weight).map_or(QUEUED_WEIGHT_MAX, |weight| weight.min(QUEUED_WEIGHT_MAX))
@@ -158,7 +185,9 @@ impl WaitersHandle {
     /// Opens a feed of a session. It begins at a revision before the answer.
     pub(crate) async fn follow_session(&self, lease: LeaseId) -> Result<SessionFeed, Error> {
         let (answer, answered) = oneshot::channel();
-        send_to_shared(&self.requests, Request::Session { lease, answer }).await.map_err(|_| Unavailable::Stopped)?;
+        send_to_shared(&self.requests, Request::Session { lease, answer })
+            .await
+            .map_err(|_| Unavailable::Stopped)?;
         Ok(answered.await.map_err(|_| Unavailable::Stopped)?)
     }
 }
@@ -179,7 +208,8 @@ pub(crate) struct Waiters {
     by_key: BTreeMap<Bytes, BTreeSet<Arc<FollowedClaim>>>,
     /// Prefixes with moves whose waiting claims the sweep has not yet added to `due`.
     moved: BTreeSet<Bytes>,
-    /// Claims that the sweep has yet to notify, as in `waiting`. A claim on several resources is here once.
+    /// Claims that the sweep has yet to notify, as in `waiting`. A claim on several resources is
+    /// here once.
     due: BTreeSet<Arc<FollowedClaim>>,
     /// Claims that the sweep has yet to remove, and whether each is lost.
     leaving: BTreeMap<Arc<FollowedClaim>, bool>,
@@ -201,7 +231,11 @@ pub(crate) fn spawn(context: &Context, facts: FactReceiver, tasks: &mut Tasks) -
 fn waiters(reader: Reader, metrics: Arc<Metrics>, facts: FactReceiver) -> (WaitersHandle, Waiters) {
     let (sender, requests) = mpsc::channel(REQUESTS_MAX);
     let turns = Arc::new(KeyedSemaphore::new(QUEUED_WEIGHT_MAX as usize));
-    let handle = WaitersHandle { requests: sender, turns, reader: reader.clone() };
+    let handle = WaitersHandle {
+        requests: sender,
+        turns,
+        reader: reader.clone(),
+    };
     let waiters = Waiters {
         contenders: LocalContenders::default(),
         waiters: BTreeMap::new(),
@@ -219,13 +253,15 @@ fn waiters(reader: Reader, metrics: Arc<Metrics>, facts: FactReceiver) -> (Waite
 }
 
 impl Waiters {
-    /// Runs until the apply worker is gone. When the task ends, waiters see their claim's channel closed.
+    /// Runs until the apply worker is gone. When the task ends, waiters see their claim's channel
+    /// closed.
     async fn run(mut self) {
         let mut sweeps = interval(SWEEP_INTERVAL);
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut next = None;
         loop {
-            // The apply worker answers a client before this task has the change, so a request can be ahead of it.
+            // The apply worker answers a client before this task has the change, so a request can
+            // be ahead of it.
             if let Some(request) = next.take_if(|request| !self.is_behind(request)) {
                 self.answer(request);
             }
@@ -251,20 +287,24 @@ impl Waiters {
         }
     }
 
-    /// Answers the queued requests up to one that is ahead of this task. Otherwise they would wait as long as the task keeps missing changes.
+    /// Answers the queued requests up to one that is ahead of this task. Otherwise they would wait
+    /// as long as the task keeps missing changes.
     fn answer_queued(&mut self, next: &mut Option<Request>) {
         for _ in 0..REQUESTS_MAX {
             *next = next.take().or_else(|| self.requests.try_recv().ok());
-            let Some(request) = next.take_if(|request| !self.is_behind(request)) else { return };
+            let Some(request) = next.take_if(|request| !self.is_behind(request)) else {
+                return;
+            };
             self.answer(request);
         }
     }
 
     fn is_behind(&self, request: &Request) -> bool {
         match request {
-            Request::Claim { claim: ClaimToWatch { claim, seen_at, .. }, .. } => {
-                self.contenders.is_behind(&claim.places, *seen_at)
-            }
+            Request::Claim {
+                claim: ClaimToWatch { claim, seen_at, .. },
+                ..
+            } => self.contenders.is_behind(&claim.places, *seen_at),
             Request::Session { .. } => false,
         }
     }
@@ -273,7 +313,11 @@ impl Waiters {
     fn answer(&mut self, request: Request) {
         match request {
             Request::Claim { answer, .. } if answer.is_closed() => {}
-            Request::Claim { claim, answer, turn } => {
+            Request::Claim {
+                claim,
+                answer,
+                turn,
+            } => {
                 let begun = Instant::now();
                 drop(answer.send(self.register(claim)));
                 let duration = begun.elapsed();
@@ -285,7 +329,12 @@ impl Waiters {
         }
     }
 
-    fn register(&mut self, ClaimToWatch { claim, notify_on, .. }: ClaimToWatch) -> Result<ClaimWatch, Error> {
+    fn register(
+        &mut self,
+        ClaimToWatch {
+            claim, notify_on, ..
+        }: ClaimToWatch,
+    ) -> Result<ClaimWatch, Error> {
         let wants_moves = notify_on == NotifyOn::Moves;
         self.remove_if_leaving(&claim);
         if self.is_sweeping() && self.waiters.get(&claim).is_some_and(Waiter::is_queued) {
@@ -294,12 +343,18 @@ impl Waiters {
         if let Some(waiter) = self.waiters.get_mut(&claim) {
             waiter.notifies_moves |= wants_moves;
             let state = waiter.state.subscribe();
-            return Ok(ClaimWatch { state, head: self.first_before(&claim) });
+            return Ok(ClaimWatch {
+                state,
+                head: self.first_before(&claim),
+            });
         }
         self.contenders.watch(&claim, &self.reader)?;
         let state = claim_state(&mut self.contenders, &claim);
         let (sender, receiver) = latest::channel(state);
-        let watched = ClaimWatch { state: receiver, head: self.first_before(&claim) };
+        let watched = ClaimWatch {
+            state: receiver,
+            head: self.first_before(&claim),
+        };
         if state.is_none() {
             self.contenders.unwatch(&claim);
             self.keep_limit();
@@ -307,18 +362,29 @@ impl Waiters {
         }
         let claim = Arc::new(claim);
         for place in &claim.places {
-            self.by_key.entry(place.key(claim.lease)).or_default().insert(Arc::clone(&claim));
+            self.by_key
+                .entry(place.key(claim.lease))
+                .or_default()
+                .insert(Arc::clone(&claim));
             if let (Some(ClaimStatus::Queued { .. }), Some(line)) =
                 (state, self.contenders.by_prefix.get_mut(place.line()))
             {
                 line.waiting.insert(Arc::clone(&claim));
             }
         }
-        let waiter = Waiter { state: sender, since: Instant::now(), notifies_moves: wants_moves };
+        let waiter = Waiter {
+            state: sender,
+            since: Instant::now(),
+            notifies_moves: wants_moves,
+        };
         self.waiters.insert(Arc::clone(&claim), waiter);
         self.keep_limit();
         self.remove_if_leaving(&claim);
-        if watched.is_closed() { Err(TOO_MANY_CONTENDERS) } else { Ok(watched) }
+        if watched.is_closed() {
+            Err(TOO_MANY_CONTENDERS)
+        } else {
+            Ok(watched)
+        }
     }
 
     /// Stops following the claims in the heaviest lines of each user who is above the limit.
@@ -330,7 +396,9 @@ impl Waiters {
             let excess = self.contenders.take_excess();
             let is_excess = |claim: &&Arc<FollowedClaim>| {
                 let mut lines = claim.places.iter().flat_map(Place::lines);
-                excess.get(&claim.user).is_some_and(|excess| lines.any(|line| excess.contains(&line)))
+                excess
+                    .get(&claim.user)
+                    .is_some_and(|excess| lines.any(|line| excess.contains(&line)))
             };
             self.leave(self.waiters.keys().filter(is_excess).cloned().collect());
         });
@@ -346,7 +414,13 @@ impl Waiters {
     }
 
     fn follow(&mut self, batch: &AppliedBatch) {
-        if batch.changes.iter().map(|change| change.events.len()).sum::<usize>() > KEYS_AT_ONCE {
+        if batch
+            .changes
+            .iter()
+            .map(|change| change.events.len())
+            .sum::<usize>()
+            > KEYS_AT_ONCE
+        {
             beside_other_tasks(|| self.follow_events(batch));
         } else {
             self.follow_events(batch);
@@ -360,15 +434,19 @@ impl Waiters {
         if self.contenders.by_prefix.is_empty() {
             return;
         }
-        let (mut search, mut touched) = (PrefixSearch::new(Some(b'/')), BTreeSet::new());
+        let mut search = PrefixSearch::new(Some(b'/'));
+        let mut touched = BTreeSet::new();
         let mut step = Step::default();
         for change in &batch.changes {
             for event in change.events.iter() {
-                self.contenders.follow(event, change.revision, &mut search, &mut touched);
+                self.contenders
+                    .follow(event, change.revision, &mut search, &mut touched);
                 if let Some(gone) = event.previous.as_ref().filter(|_| is_end(event))
                     && let Some(claims) = self.by_key.get(&gone.key)
                 {
-                    let lost = claims.iter().filter(|claim| claim.token == gone.create_revision);
+                    let lost = claims
+                        .iter()
+                        .filter(|claim| claim.token == gone.create_revision);
                     for claim in lost.cloned().collect::<Vec<_>>() {
                         if step.admit(&claim) {
                             self.lose(&claim);
@@ -388,14 +466,26 @@ impl Waiters {
         }
     }
 
-    /// Notifies the waiting claims of a resource, oldest first, until [`NOTIFIED_AT_ONCE`] of them still wait. `waiting_sets` has the claims on
-    /// several resources that were notified of this change already. The sweep notifies the claims that `step` does not admit.
-    fn notify_front(&mut self, prefix: &Bytes, waiting_sets: &mut BTreeSet<Arc<FollowedClaim>>, step: &mut Step) {
+    /// Notifies the waiting claims of a resource, oldest first, until [`NOTIFIED_AT_ONCE`] of them
+    /// still wait. `waiting_sets` has the claims on several resources that were notified of this
+    /// change already. The sweep notifies the claims that `step` does not admit.
+    fn notify_front(
+        &mut self,
+        prefix: &Bytes,
+        waiting_sets: &mut BTreeSet<Arc<FollowedClaim>>,
+        step: &mut Step,
+    ) {
         let mut after = Bound::Unbounded;
         let mut still_waiting = 0;
         while still_waiting < NOTIFIED_AT_ONCE {
-            let Some(line) = self.contenders.by_prefix.get(prefix) else { return };
-            let next = line.waiting.range::<Arc<FollowedClaim>, _>((after, Bound::Unbounded)).next().cloned();
+            let Some(line) = self.contenders.by_prefix.get(prefix) else {
+                return;
+            };
+            let next = line
+                .waiting
+                .range::<Arc<FollowedClaim>, _>((after, Bound::Unbounded))
+                .next()
+                .cloned();
             let Some(claim) = next else { return };
             if waiting_sets.contains(&claim) {
                 still_waiting += 1;
@@ -437,18 +527,28 @@ impl Waiters {
         }
     }
 
-    /// Begins to remove claims that are not lost. They ascend, so one merge is faster than a search for each.
+    /// Begins to remove claims that are not lost. They ascend, so one merge is faster than a search
+    /// for each.
     fn leave(&mut self, claims: Vec<Arc<FollowedClaim>>) {
-        let mut earlier =
-            std::mem::replace(&mut self.leaving, claims.into_iter().map(|claim| (claim, false)).collect());
+        let mut earlier = std::mem::replace(
+            &mut self.leaving,
+            claims.into_iter().map(|claim| (claim, false)).collect(),
+        );
         self.leaving.append(&mut earlier);
         self.remove_leaving();
     }
 
-    /// Removes the claims of one step from `leaving`. After the last claim, it removes the lines that no claim needs.
+    /// Removes the claims of one step from `leaving`. After the last claim, it removes the lines
+    /// that no claim needs.
     fn remove_leaving(&mut self) {
         let mut places = 0;
-        while let Some(claim) = self.leaving.keys().next().filter(|_| places < STEP_PLACES).cloned() {
+        while let Some(claim) = self
+            .leaving
+            .keys()
+            .next()
+            .filter(|_| places < STEP_PLACES)
+            .cloned()
+        {
             places += claim.places.len();
             self.remove_if_leaving(&claim);
         }
@@ -482,7 +582,8 @@ impl Waiters {
 
     /// Reads all contenders again and notifies all followers, because changes were missed.
     fn look_at_state(&mut self) {
-        self.facts.known(self.reader.applied().map(|applied| applied.index));
+        self.facts
+            .known(self.reader.applied().map(|applied| applied.index));
         self.feeds.miss();
         self.contenders.estimate_weights(&self.reader);
         self.keep_limit();
@@ -491,7 +592,10 @@ impl Waiters {
             self.remove_leaving();
         }
         if let Err(error) = self.contenders.reload(&self.reader) {
-            tracing::error!(?error, "cannot read the claims on a lock; waiting clients must repeat their requests");
+            tracing::error!(
+                ?error,
+                "cannot read the claims on a lock; waiting clients must repeat their requests"
+            );
             (self.contenders, self.waiters, self.by_key) =
                 (LocalContenders::default(), BTreeMap::new(), BTreeMap::new());
         }
@@ -503,14 +607,29 @@ impl Waiters {
     }
 
     fn begin_sweep(&mut self) {
-        let closed = self.waiters.iter().filter(|(_, waiter)| waiter.state.is_closed());
+        let closed = self
+            .waiters
+            .iter()
+            .filter(|(_, waiter)| waiter.state.is_closed());
         self.leave(closed.map(|(claim, _)| Arc::clone(claim)).collect());
-        let waiting = self.waiters.values().filter(|waiter| waiter.is_waiting()).count();
-        self.metrics.claims_waiting.store(waiting as u64, Ordering::Relaxed);
+        let waiting = self
+            .waiters
+            .values()
+            .filter(|waiter| waiter.is_waiting())
+            .count();
+        self.metrics
+            .claims_waiting
+            .store(waiting as u64, Ordering::Relaxed);
         self.feeds.sweep();
-        let moved = self.contenders.by_prefix.iter_mut().filter_map(|(prefix, line)| {
-            std::mem::take(&mut line.moved).then(|| prefix.clone()).filter(|_| !line.waiting.is_empty())
-        });
+        let moved = self
+            .contenders
+            .by_prefix
+            .iter_mut()
+            .filter_map(|(prefix, line)| {
+                std::mem::take(&mut line.moved)
+                    .then(|| prefix.clone())
+                    .filter(|_| !line.waiting.is_empty())
+            });
         self.moved.extend(moved);
     }
 
@@ -518,7 +637,8 @@ impl Waiters {
         !self.moved.is_empty() || !self.due.is_empty() || !self.leaving.is_empty()
     }
 
-    /// Does a part of the sweep. It collects the claims of all prefixes before it notifies one, so that it notifies each once.
+    /// Does a part of the sweep. It collects the claims of all prefixes before it notifies one, so
+    /// that it notifies each once.
     fn continue_sweep(&mut self) {
         if !self.leaving.is_empty() {
             self.remove_leaving();
@@ -526,7 +646,9 @@ impl Waiters {
         let mut places = 0;
         while places < STEP_PLACES {
             if let Some(prefix) = self.moved.pop_first() {
-                let Some(line) = self.contenders.by_prefix.get(&prefix) else { continue };
+                let Some(line) = self.contenders.by_prefix.get(&prefix) else {
+                    continue;
+                };
                 places += line.waiting.len();
                 self.due.extend(line.waiting.iter().cloned());
             } else if let Some(claim) = self.due.pop_first() {
@@ -548,10 +670,14 @@ fn is_end(event: &Event) -> bool {
 
 /// State of a claim: that of its place with most contenders ahead.
 fn claim_state(contenders: &mut LocalContenders, claim: &FollowedClaim) -> ClaimState {
-    let (mut state, token) = (ClaimStatus::Granted, claim.token);
+    let mut state = ClaimStatus::Granted;
+    let token = claim.token;
     for place in &claim.places {
         let key = place.key(claim.lease);
-        let is_there = contenders.by_prefix.get(place.line()).is_some_and(|line| line.has(token, &key));
+        let is_there = contenders
+            .by_prefix
+            .get(place.line())
+            .is_some_and(|line| line.has(token, &key));
         if !is_there {
             return None;
         }
@@ -559,7 +685,9 @@ fn claim_state(contenders: &mut LocalContenders, claim: &FollowedClaim) -> Claim
         state = state.max(status);
     }
     #[cfg(feature = "seeded-bugs")]
-    if state == (ClaimStatus::Queued { ahead: 1 }) && model::seeded_bug("lock granted to the second in line") {
+    if state == (ClaimStatus::Queued { ahead: 1 })
+        && model::seeded_bug("lock granted to the second in line")
+    {
         return Some(ClaimStatus::Granted);
     }
     Some(state)
@@ -586,7 +714,8 @@ impl Waiter {
     fn notify(&self, state: ClaimState) {
         self.state.send_if_modified(|known| {
             let known = std::mem::replace(known, state);
-            known != state && (self.notifies_moves || !matches!(state, Some(ClaimStatus::Queued { .. })))
+            known != state
+                && (self.notifies_moves || !matches!(state, Some(ClaimStatus::Queued { .. })))
         });
     }
 }

@@ -1,6 +1,8 @@
-//! Time that a request waits for clients: for others that hold a lock, send a message or change a key, and for its own client that sends a body.
+//! Time that a request waits for clients: for others that hold a lock, send a message or change a
+//! key, and for its own client that sends a body.
 //!
-//! This member cannot shorten that time, so metrics separate it from the time in which the member works.
+//! This member cannot shorten that time, so metrics separate it from the time in which the member
+//! works.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -14,7 +16,8 @@ tokio::task_local! {
     static WAITED: Cell<Duration>;
 }
 
-/// Runs a request, and records its waits for clients. Within the request, [`waited`] returns their total time.
+/// Runs a request, and records its waits for clients. Within the request, [`waited`] returns their
+/// total time.
 pub fn noting_waits<T>(request: impl Future<Output = T>) -> impl Future<Output = T> {
     WAITED.scope(Cell::default(), request)
 }
@@ -25,7 +28,8 @@ pub fn waited() -> Duration {
     WAITED.try_with(Cell::get).unwrap_or_default()
 }
 
-/// Waits until clients have done their part, at most until `deadline`. The wait begins with the call.
+/// Waits until clients have done their part, at most until `deadline`. The wait begins with the
+/// call.
 ///
 /// # Errors
 ///
@@ -38,7 +42,9 @@ pub fn wait_for_clients<T>(
     deadline: Instant,
     part: impl Future<Output = T>,
 ) -> impl Future<Output = Result<T, Elapsed>> {
-    let waiting = Waiting { since: Instant::now() };
+    let waiting = Waiting {
+        since: Instant::now(),
+    };
     timeout_at(deadline, part).map(move |outcome| {
         drop(waiting);
         outcome
@@ -70,11 +76,20 @@ mod tests {
         const SECOND: Duration = Duration::from_secs(1);
         let waited = noting_waits(async {
             sleep(SECOND).await;
-            assert_eq!(wait_for_clients(Instant::now() + SECOND, async { 7 }).await.ok(), Some(7));
+            assert_eq!(
+                wait_for_clients(Instant::now() + SECOND, async { 7 })
+                    .await
+                    .ok(),
+                Some(7)
+            );
             assert_eq!(waited(), Duration::ZERO);
-            wait_for_clients(Instant::now() + 2 * SECOND, pending::<()>()).await.expect_err("nothing comes");
+            wait_for_clients(Instant::now() + 2 * SECOND, pending::<()>())
+                .await
+                .expect_err("nothing comes");
             let given_up = wait_for_clients(Instant::now() + 60 * SECOND, pending::<()>());
-            timeout(3 * SECOND, given_up).await.expect_err("nothing comes");
+            timeout(3 * SECOND, given_up)
+                .await
+                .expect_err("nothing comes");
             waited()
         });
         let waited = waited.await;

@@ -1,7 +1,8 @@
 //! Idempotent requests: a request that arrives several times has one effect.
 //!
-//! The client names the request. The replicated state stores the first answer under that name, and every repetition gets that answer, at
-//! any member. The answers of one hour share a few leases. The log decides their end, as for every lease.
+//! The client names the request. The replicated state stores the first answer under that name, and
+//! every repetition gets that answer, at any member. The answers of one hour share a few leases.
+//! The log decides their end, as for every lease.
 
 use bytes::Bytes;
 use model::{Identity, LeaseId, Revision};
@@ -16,11 +17,16 @@ const KEPT_HOURS: u64 = 24;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// [Weight](state::DataSize::weight) of the answers on a lease at which the member uses the next lease. One log entry deletes all
-/// answers of a lease, and other writes wait for it.
-const LEASE_WEIGHT_MAX: i64 = if cfg!(test) { 2 } else { state::DataSize::USER_LEASE_KEYS_MAX };
+/// [Weight](state::DataSize::weight) of the answers on a lease at which the member uses the next
+/// lease. One log entry deletes all answers of a lease, and other writes wait for it.
+const LEASE_WEIGHT_MAX: i64 = if cfg!(test) {
+    2
+} else {
+    state::DataSize::USER_LEASE_KEYS_MAX
+};
 
-/// Number of low bits that contain the hour in the number of a lease. The other bits count the leases of this hour.
+/// Number of low bits that contain the hour in the number of a lease. The other bits count the
+/// leases of this hour.
 const HOUR_BITS: u32 = 20;
 
 /// Name of a request that may arrive several times.
@@ -34,22 +40,36 @@ pub struct RequestKey {
 }
 
 impl RequestKey {
-    /// Creates the key of a request from the client's `name` for it. `fingerprint` is a hash of its content, which detects another request
-    /// with the same name. The answer is stored below `answers`, which ends with a slash.
+    /// Creates the key of a request from the client's `name` for it. `fingerprint` is a hash of its
+    /// content, which detects another request with the same name. The answer is stored below
+    /// `answers`, which ends with a slash.
     #[must_use]
     pub const fn new(answers: Bytes, name: String, fingerprint: [u8; 16]) -> Self {
-        Self { answers, name, fingerprint }
+        Self {
+            answers,
+            name,
+            fingerprint,
+        }
     }
 
     /// Returns the key for step `at` of a request that makes several changes.
     #[must_use]
     pub fn part(&self, at: usize) -> Self {
         // No client can choose this name, because names have no control characters.
-        Self { name: format!("{}\n{at}", self.name), ..self.clone() }
+        Self {
+            name: format!("{}\n{at}", self.name),
+            ..self.clone()
+        }
     }
 
-    /// Returns a command that executes `command` at most once for `identity`. Without a `command`, it only returns an earlier answer.
-    pub(crate) fn once(&self, identity: &Identity, lease: LeaseId, command: Option<Command>) -> Command {
+    /// Returns a command that executes `command` at most once for `identity`. Without a `command`,
+    /// it only returns an earlier answer.
+    pub(crate) fn once(
+        &self,
+        identity: &Identity,
+        lease: LeaseId,
+        command: Option<Command>,
+    ) -> Command {
         Command::Idempotent(Idempotent {
             record: self.record(identity),
             fingerprint: self.fingerprint,
@@ -59,31 +79,45 @@ impl RequestKey {
         })
     }
 
-    /// Returns the key of the answer. Each client has its own folder, because a new answer replaces the oldest one in a full folder.
+    /// Returns the key of the answer. Each client has its own folder, because a new answer replaces
+    /// the oldest one in a full folder.
     fn record(&self, identity: &Identity) -> Bytes {
-        let (whose, which) = (hash(&identity.owner()), hash(&self.name));
-        [&self.answers[..], whose.as_bytes(), b"/", which.as_bytes()].concat().into()
+        let whose = hash(&identity.owner());
+        let which = hash(&self.name);
+        [&self.answers[..], whose.as_bytes(), b"/", which.as_bytes()]
+            .concat()
+            .into()
     }
 }
 
 /// Returns the hash of a client's or request's name, as keys contain it.
 fn hash(name: &str) -> String {
-    Sha256::digest(name).iter().take(16).map(|byte| format!("{byte:02x}")).collect()
+    Sha256::digest(name)
+        .iter()
+        .take(16)
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }
 
 /// Returns the leases for the answers of the hour that contains `now_ms`.
 fn leases_of_hour(now_ms: u64) -> impl Iterator<Item = LeaseId> {
     let hour = u32::try_from(now_ms / HOUR_MS % (1 << HOUR_BITS)).expect("few bits");
-    (0..=u32::MAX >> HOUR_BITS).map(move |number| LeaseId::of_the_cluster(number << HOUR_BITS | hour))
+    (0..=u32::MAX >> HOUR_BITS)
+        .map(move |number| LeaseId::of_the_cluster(number << HOUR_BITS | hour))
 }
 
 impl Handle {
-    /// Returns the first lease of this hour with space for an answer, or the first one if all are full.
+    /// Returns the first lease of this hour with space for an answer, or the first one if all are
+    /// full.
     pub(crate) fn lease_for_answer(&self) -> LeaseId {
-        let (now_ms, reader) = (self.wall_clock_ms(), &self.context().reader);
-        let with_space =
-            leases_of_hour(now_ms).filter(|lease| reader.size_on_lease(*lease).weight() < LEASE_WEIGHT_MAX);
-        with_space.chain(leases_of_hour(now_ms)).next().expect("each hour has leases")
+        let now_ms = self.wall_clock_ms();
+        let reader = &self.context().reader;
+        let with_space = leases_of_hour(now_ms)
+            .filter(|lease| reader.size_on_lease(*lease).weight() < LEASE_WEIGHT_MAX);
+        with_space
+            .chain(leases_of_hour(now_ms))
+            .next()
+            .expect("each hour has leases")
     }
 
     /// Returns the earlier outcome of this handle's request, if there is one, and its revision.
@@ -91,10 +125,18 @@ impl Handle {
     /// # Errors
     ///
     /// [`Error::KeyReused`]; see [`Error`].
-    pub async fn answered_before(&self, identity: Identity) -> Result<Option<(Revision, Outcome)>, Error> {
-        let Some(request) = self.request() else { return Ok(None) };
+    pub async fn answered_before(
+        &self,
+        identity: Identity,
+    ) -> Result<Option<(Revision, Outcome)>, Error> {
+        let Some(request) = self.request() else {
+            return Ok(None);
+        };
         let question = request.once(&identity, self.lease_for_answer(), None);
-        match self.propose(identity, model::Command::Recipe(question.encode())).await? {
+        match self
+            .propose(identity, model::Command::Recipe(question.encode()))
+            .await?
+        {
             (_, state::Outcome::Recipe(Outcome::Idempotent(outcome))) => match *outcome {
                 IdempotentOutcome::Never => Ok(None),
                 outcome => answer(Revision::ZERO, outcome).map(Some),
@@ -103,18 +145,35 @@ impl Handle {
         }
     }
 
-    /// Deletes the answer of this handle's request, because its effect was given up and the request was refused. The request was
-    /// executed at the revision `executed`. A later answer stays, because it can belong to a new user with the same name.
-    pub(crate) async fn forget_request(&self, identity: &Identity, executed: Revision) -> Result<(), Error> {
-        let Some(request) = self.request() else { return Ok(()) };
+    /// Deletes the answer of this handle's request, because its effect was given up and the request
+    /// was refused. The request was executed at the revision `executed`. A later answer stays,
+    /// because it can belong to a new user with the same name.
+    pub(crate) async fn forget_request(
+        &self,
+        identity: &Identity,
+        executed: Revision,
+    ) -> Result<(), Error> {
+        let Some(request) = self.request() else {
+            return Ok(());
+        };
         let extent = GiveUpExtent::IfUnchangedSince(executed);
-        let give_up = GiveUp { record: request.record(identity), token: None, extent };
-        self.plain().run(Identity::cluster(), give_up).await.map(drop)
+        let give_up = GiveUp {
+            record: request.record(identity),
+            token: None,
+            extent,
+        };
+        self.plain()
+            .run(Identity::cluster(), give_up)
+            .await
+            .map(drop)
     }
 }
 
 /// Returns the outcome of a request, from this attempt or an earlier one.
-pub(crate) fn answer(revision: Revision, outcome: IdempotentOutcome) -> Result<(Revision, Outcome), Error> {
+pub(crate) fn answer(
+    revision: Revision,
+    outcome: IdempotentOutcome,
+) -> Result<(Revision, Outcome), Error> {
     match outcome {
         IdempotentOutcome::First(Outcome::Invalid(invalid)) => Err(invalid.into()),
         IdempotentOutcome::First(outcome) => Ok((revision, outcome)),
@@ -131,7 +190,9 @@ mod tests {
     fn once(user: &str, name: &str, now_ms: u64) -> Idempotent {
         let identity = Identity::of_user(user.to_owned(), 1);
         let lease = leases_of_hour(now_ms).next().unwrap();
-        match RequestKey::new("/ns/_requests/".into(), name.to_owned(), [7; 16]).once(&identity, lease, None) {
+        match RequestKey::new("/ns/_requests/".into(), name.to_owned(), [7; 16])
+            .once(&identity, lease, None)
+        {
             Command::Idempotent(once) => once,
             other => panic!("{other:?}"),
         }
@@ -142,12 +203,36 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let node = crate::testing::start(directory.path().join("a")).await;
         for name in 0..3 * LEASE_WEIGHT_MAX {
-            let handle = node.handle().for_request(RequestKey::new("/ns/_requests/".into(), name.to_string(), [7; 16]));
-            handle.sessions().open(Identity::default(), None, 60, "/ns/_sessions/".into(), Bytes::new()).await.unwrap();
+            let handle = node.handle().for_request(RequestKey::new(
+                "/ns/_requests/".into(),
+                name.to_string(),
+                [7; 16],
+            ));
+            handle
+                .sessions()
+                .open(
+                    Identity::default(),
+                    None,
+                    60,
+                    "/ns/_sessions/".into(),
+                    Bytes::new(),
+                )
+                .await
+                .unwrap();
         }
-        let leases = node.handle().leases().list().into_iter().filter(|lease| lease.is_of_the_cluster());
-        let answers: Vec<_> = leases.map(|lease| node.handle().context().reader.size_on_lease(lease).keys).collect();
-        assert_eq!((answers.iter().max(), answers.iter().sum()), (Some(&LEASE_WEIGHT_MAX), 3 * LEASE_WEIGHT_MAX));
+        let leases = node
+            .handle()
+            .leases()
+            .list()
+            .into_iter()
+            .filter(|lease| lease.is_of_the_cluster());
+        let answers: Vec<_> = leases
+            .map(|lease| node.handle().context().reader.size_on_lease(lease).keys)
+            .collect();
+        assert_eq!(
+            (answers.iter().max(), answers.iter().sum()),
+            (Some(&LEASE_WEIGHT_MAX), 3 * LEASE_WEIGHT_MAX)
+        );
         node.stop().await.unwrap();
     }
 
@@ -155,15 +240,36 @@ mod tests {
     async fn a_forged_answer_deletes_no_other_key() {
         let directory = tempfile::tempdir().unwrap();
         let node = crate::testing::start(directory.path().join("a")).await;
-        let (request, user) = (RequestKey::new("/ns/_requests/".into(), "a".to_owned(), [7; 16]), Identity::default);
-        let (own, other) = (request.record(&user()), Bytes::from("/ns/_requests/other"));
+        let request = RequestKey::new("/ns/_requests/".into(), "a".to_owned(), [7; 16]);
+        let user = Identity::default;
+        let own = request.record(&user());
+        let other = Bytes::from("/ns/_requests/other");
         let handle = node.handle().for_request(request);
-        let lease = handle.leases().grant(user(), LeaseId::NONE, 60).await.unwrap().1;
+        let lease = handle
+            .leases()
+            .grant(user(), LeaseId::NONE, 60)
+            .await
+            .unwrap()
+            .1;
         for key in [own, other.clone()] {
             let value = r#"{"keys":["/ns/_requests/other"]}"#.into();
-            handle.put(user(), model::PutRequest { key, value, lease, ..Default::default() }).await.unwrap();
+            handle
+                .put(
+                    user(),
+                    model::PutRequest {
+                        key,
+                        value,
+                        lease,
+                        ..Default::default()
+                    },
+                )
+                .await
+                .unwrap();
         }
-        handle.forget_request(&user(), handle.revision()).await.unwrap();
+        handle
+            .forget_request(&user(), handle.revision())
+            .await
+            .unwrap();
         assert_eq!(handle.leases().keys(lease), [other]);
         drop(handle);
         node.stop().await.unwrap();
@@ -173,11 +279,21 @@ mod tests {
     async fn a_request_does_not_delete_a_later_answer() {
         let directory = tempfile::tempdir().unwrap();
         let node = crate::testing::start(directory.path().join("a")).await;
-        let (request, user) = (RequestKey::new("/ns/_requests/".into(), "a".to_owned(), [7; 16]), Identity::default);
+        let request = RequestKey::new("/ns/_requests/".into(), "a".to_owned(), [7; 16]);
+        let user = Identity::default;
         let key = request.record(&user());
         let handle = node.handle().for_request(request);
-        let lease = handle.leases().grant(user(), LeaseId::NONE, 60).await.unwrap().1;
-        let put = || model::PutRequest { key: key.clone(), lease, ..Default::default() };
+        let lease = handle
+            .leases()
+            .grant(user(), LeaseId::NONE, 60)
+            .await
+            .unwrap()
+            .1;
+        let put = || model::PutRequest {
+            key: key.clone(),
+            lease,
+            ..Default::default()
+        };
         let first = handle.put(user(), put()).await.unwrap().revision;
         let second = handle.put(user(), put()).await.unwrap().revision;
         for (executed, left) in [(first, 1), (second, 0)] {
@@ -191,15 +307,37 @@ mod tests {
     #[test]
     fn an_answer_is_kept_for_its_user_alone_and_for_a_day() {
         let one = once("ann", "a", 0);
-        assert_eq!(one, once("ann", "a", HOUR_MS - 1), "those of an hour share a lease");
+        assert_eq!(
+            one,
+            once("ann", "a", HOUR_MS - 1),
+            "those of an hour share a lease"
+        );
         assert_ne!(one.lease, once("ann", "a", HOUR_MS).lease);
-        assert!(one.ttl >= 25 * 3600, "whoever comes at the end of the hour has a day as well");
-        let records: std::collections::BTreeSet<Bytes> =
-            [("ann", "a"), ("bob", "a"), ("", "a"), ("", "anna"), ("ann", "b")]
-                .map(|(user, name)| once(user, name, 0).record)
-                .into();
+        assert!(
+            one.ttl >= 25 * 3600,
+            "whoever comes at the end of the hour has a day as well"
+        );
+        let records: std::collections::BTreeSet<Bytes> = [
+            ("ann", "a"),
+            ("bob", "a"),
+            ("", "a"),
+            ("", "anna"),
+            ("ann", "b"),
+        ]
+        .map(|(user, name)| once(user, name, 0).record)
+        .into();
         assert_eq!(records.len(), 5);
-        let folder = |user: &str| once(user, "a", 0).record.rsplit(|byte| *byte == b'/').nth(1).map(<[u8]>::to_vec);
-        assert_ne!(folder("ann"), folder("bob"), "nobody pushes out the answers of others");
+        let folder = |user: &str| {
+            once(user, "a", 0)
+                .record
+                .rsplit(|byte| *byte == b'/')
+                .nth(1)
+                .map(<[u8]>::to_vec)
+        };
+        assert_ne!(
+            folder("ann"),
+            folder("bob"),
+            "nobody pushes out the answers of others"
+        );
     }
 }

@@ -1,17 +1,21 @@
-//! Follower of the keys of a range, for requests that wait for a condition. It reads the keys at one revision, then follows the changes from the
-//! next one on, at any member.
+//! Follower of the keys of a range, for requests that wait for a condition. It reads the keys at
+//! one revision, then follows the changes from the next one on, at any member.
 //!
-//! - The keys are always those of one revision. No revision that touches them is left out, unless history was compacted: then they are read
-//!   again, and the caller gets [`KeysUpdate::Reloaded`].
+//! - The keys are always those of one revision. No revision that touches them is left out, unless
+//!   history was compacted: then they are read again, and the caller gets [`KeysUpdate::Reloaded`].
 //! - A client that loses the right to read the keys is refused at once.
-//! - The end of a stream is never a change. When the member stops, the waiting request ends without its condition.
+//! - The end of a stream is never a change. When the member stops, the waiting request ends without
+//!   its condition.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::beside_other_tasks;
-use model::{Event, EventKind, Identity, KeyRange, KeyValue, RangeRequest, Revision, Right, Rights, namespace_of};
+use model::{
+    Event, EventKind, Identity, KeyRange, KeyValue, RangeRequest, Revision, Right, Rights,
+    namespace_of,
+};
 use tokio::time::{Instant, timeout};
 use watch::{ReaderId, Selection, WatchMessage, WatchRequest, WatchStream};
 
@@ -23,7 +27,8 @@ use crate::handle::{Handle, KEYS_AT_ONCE};
 use crate::memory_budget::{Exceeded, MemoryReservation};
 use crate::permission_watch::PermissionWatch;
 
-/// Maximum number of messages from the hub that wait for the follower. Beyond it, the stream continues from history.
+/// Maximum number of messages from the hub that wait for the follower. Beyond it, the stream
+/// continues from history.
 const QUEUED_MESSAGES: usize = 16;
 
 /// Number of keys above which the followers of a user begin one at a time.
@@ -97,17 +102,32 @@ impl Keys {
     /// Returns the key that was created first: that of the leader or holder.
     #[must_use]
     pub fn first_created(&self) -> Option<&KeyValue> {
-        self.by_name.values().min_by_key(|kv| (kv.create_revision, &kv.key))
+        self.by_name
+            .values()
+            .min_by_key(|kv| (kv.create_revision, &kv.key))
     }
 
     fn follow(&mut self, event: &Event) {
         let before = match event.kind {
             EventKind::Put => {
                 self.bytes += bytes_of(&event.kv);
-                // Copies, because an event can share the memory of a large message, and the map keeps its first key for ever.
-                let (key, value) = (Bytes::copy_from_slice(&event.kv.key), &event.kv.value);
-                let value = if value.len() < SHARED_BYTES_MIN { Bytes::copy_from_slice(value) } else { value.clone() };
-                self.by_name.insert(key.clone(), KeyValue { key, value, ..event.kv })
+                // Copies, because an event can share the memory of a large message, and the map
+                // keeps its first key for ever.
+                let key = Bytes::copy_from_slice(&event.kv.key);
+                let value = &event.kv.value;
+                let value = if value.len() < SHARED_BYTES_MIN {
+                    Bytes::copy_from_slice(value)
+                } else {
+                    value.clone()
+                };
+                self.by_name.insert(
+                    key.clone(),
+                    KeyValue {
+                        key,
+                        value,
+                        ..event.kv
+                    },
+                )
             }
             EventKind::Delete => self.by_name.remove(&event.kv.key),
         };
@@ -130,7 +150,11 @@ impl Handle {
     /// # Errors
     ///
     /// See [`Error`].
-    pub async fn follow_keys(&self, caller: &Identity, range: KeyRange) -> Result<KeyFollower, Error> {
+    pub async fn follow_keys(
+        &self,
+        caller: &Identity,
+        range: KeyRange,
+    ) -> Result<KeyFollower, Error> {
         self.follow_from(caller, range, None).await
     }
 
@@ -148,8 +172,9 @@ impl Handle {
         self.follow_from(caller, range, Some(revision)).await
     }
 
-    /// Waits until `decide` returns a value for the keys of `range`. Returns `None` at the end of `wait`, or when the member stops. `decide` is
-    /// called at least once, and again after every change.
+    /// Waits until `decide` returns a value for the keys of `range`. Returns `None` at the end of
+    /// `wait`, or when the member stops. `decide` is called at least once, and again after every
+    /// change.
     ///
     /// # Errors
     ///
@@ -183,8 +208,20 @@ impl Handle {
     /// # Errors
     ///
     /// See [`Error`].
-    pub async fn count(&self, caller: &Identity, range: KeyRange) -> Result<(usize, Revision), Error> {
-        let read = self.range(caller, RangeRequest { count_only: true, ..RangeRequest::new(range) }).await?;
+    pub async fn count(
+        &self,
+        caller: &Identity,
+        range: KeyRange,
+    ) -> Result<(usize, Revision), Error> {
+        let read = self
+            .range(
+                caller,
+                RangeRequest {
+                    count_only: true,
+                    ..RangeRequest::new(range)
+                },
+            )
+            .await?;
         Ok((usize::try_from(read.count).unwrap_or(0), read.revision))
     }
 
@@ -192,9 +229,22 @@ impl Handle {
         let read = self.range(caller, read).await?;
         let bytes = read.kvs.iter().map(bytes_of).sum();
         let is_long = read.kvs.len() > KEYS_AT_ONCE;
-        let collect = || read.kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect();
-        let by_name = if is_long { beside_other_tasks(collect) } else { collect() };
-        Ok(Keys { by_name, revision: read.revision, bytes })
+        let collect = || {
+            read.kvs
+                .into_iter()
+                .map(|kv| (kv.key.clone(), kv))
+                .collect()
+        };
+        let by_name = if is_long {
+            beside_other_tasks(collect)
+        } else {
+            collect()
+        };
+        Ok(Keys {
+            by_name,
+            revision: read.revision,
+            bytes,
+        })
     }
 
     async fn follow_from(
@@ -205,27 +255,50 @@ impl Handle {
     ) -> Result<KeyFollower, Error> {
         let followed = &self.inner().followed_keys;
         let _turn = if self.context().reader.size_within(&range).keys > MANY_KEYS {
-            let turn = timeout(self.config().request_timeout(), followed.turn(caller.tenant())).await;
+            let turn = timeout(
+                self.config().request_timeout(),
+                followed.turn(caller.tenant()),
+            )
+            .await;
             Some(turn.map_err(|_elapsed| Unavailable::TooManyRequests)?)
         } else {
             None
         };
-        let mut memory = followed.reservation(caller.tenant(), &caller.client(), namespace_or_folder(range.start()));
+        let mut memory = followed.reservation(
+            caller.tenant(),
+            &caller.client(),
+            namespace_or_folder(range.start()),
+        );
         // A user above the limit is refused before the work of the read.
         memory.grow(bytes_of_range(&range)).map_err(too_many_keys)?;
-        let mut keys =
-            self.read_keys(caller, RangeRequest::new(range.clone()).at(since.unwrap_or(Revision::ZERO))).await?;
+        let mut keys = self
+            .read_keys(
+                caller,
+                RangeRequest::new(range.clone()).at(since.unwrap_or(Revision::ZERO)),
+            )
+            .await?;
         keys.revision = since.unwrap_or(keys.revision);
         memory.grow(keys.bytes).map_err(too_many_keys)?;
         let stream = Some(self.watch_from(caller, &range, keys.revision).await);
-        let (handle, permission) = (self.clone(), self.auth().watch_permission(caller));
-        Ok(KeyFollower { handle, permission, range, keys, memory, coming: VecDeque::new(), stream })
+        let handle = self.clone();
+        let permission = self.auth().watch_permission(caller);
+        Ok(KeyFollower {
+            handle,
+            permission,
+            range,
+            keys,
+            memory,
+            coming: VecDeque::new(),
+            stream,
+        })
     }
 
     async fn watch_from(&self, caller: &Identity, range: &KeyRange, seen: Revision) -> WatchStream {
         let stream = self.watch(QUEUED_MESSAGES);
         stream.set_reader(ReaderId::of_user(caller.tenant()));
-        stream.create(WatchRequest::new(range.clone()).starting_at(seen.next())).await;
+        stream
+            .create(WatchRequest::new(range.clone()).starting_at(seen.next()))
+            .await;
         stream
     }
 }
@@ -237,21 +310,34 @@ impl KeyFollower {
         &self.keys
     }
 
-    /// Makes the follower independent of its client. It then has the rights of the member, and its memory counts for the namespace of its keys.
-    /// Outside the namespaces, it counts with the other shared followers that the client's tenant has started.
+    /// Makes the follower independent of its client. It then has the rights of the member, and its
+    /// memory counts for the namespace of its keys. Outside the namespaces, it counts with the
+    /// other shared followers that the client's tenant has started.
     pub(crate) fn for_member(self) -> Result<Self, Error> {
-        let (start, tenant) = (self.range.start(), self.permission.identity().tenant());
+        let start = self.range.start();
+        let tenant = self.permission.identity().tenant();
         let account = match namespace_of(start) {
             Some((namespace, _)) => format!("/{}/", String::from_utf8_lossy(namespace)),
             None => format!("//{tenant}"),
         };
-        let mut memory = self.handle.inner().followed_keys.reservation(&account, &account, namespace_or_folder(start));
-        memory.grow(bytes_of_range(&self.range) + self.keys.bytes).map_err(too_many_keys)?;
+        let mut memory = self.handle.inner().followed_keys.reservation(
+            &account,
+            &account,
+            namespace_or_folder(start),
+        );
+        memory
+            .grow(bytes_of_range(&self.range) + self.keys.bytes)
+            .map_err(too_many_keys)?;
         if let Some(stream) = &self.stream {
             stream.set_reader(ReaderId::of_user(&account));
         }
         let permission = self.handle.auth().watch_permission(&Identity::cluster());
-        Ok(Self { handle: self.handle.plain(), permission, memory, ..self })
+        Ok(Self {
+            handle: self.handle.plain(),
+            permission,
+            memory,
+            ..self
+        })
     }
 
     /// Whether the next update reads all keys again.
@@ -282,8 +368,8 @@ impl KeyFollower {
     ///
     /// # Errors
     ///
-    /// [`Unavailable::Stopped`] when the member stops; [`model::Rejection::PermissionDenied`] when the client has lost the right to read the keys; see
-    /// [`Error`].
+    /// [`Unavailable::Stopped`] when the member stops; [`model::Rejection::PermissionDenied`] when
+    /// the client has lost the right to read the keys; see [`Error`].
     ///
     /// # Cancel safety
     ///
@@ -296,27 +382,40 @@ impl KeyFollower {
                 let before = self.keys.bytes;
                 change.iter().for_each(|event| self.keys.follow(event));
                 self.keys.revision = change.revision();
-                return account(&mut self.memory, before, self.keys.bytes).map(|()| KeysUpdate::Changed);
+                return account(&mut self.memory, before, self.keys.bytes)
+                    .map(|()| KeysUpdate::Changed);
             }
             let Some(stream) = &mut self.stream else {
                 let read = RangeRequest::new(self.range.clone());
-                let keys = self.handle.read_keys(self.permission.identity(), read).await?;
-                self.stream =
-                    Some(self.handle.watch_from(self.permission.identity(), &self.range, keys.revision).await);
+                let keys = self
+                    .handle
+                    .read_keys(self.permission.identity(), read)
+                    .await?;
+                self.stream = Some(
+                    self.handle
+                        .watch_from(self.permission.identity(), &self.range, keys.revision)
+                        .await,
+                );
                 let before = std::mem::replace(&mut self.keys, keys).bytes;
-                return account(&mut self.memory, before, self.keys.bytes).map(|()| KeysUpdate::Reloaded);
+                return account(&mut self.memory, before, self.keys.bytes)
+                    .map(|()| KeysUpdate::Reloaded);
             };
             match self.permission.during(may_read, stream.recv()).await? {
                 None => return Err(Unavailable::Stopped.into()),
-                Some(WatchMessage::Events(events)) => self.coming.extend(events.selections().iter().cloned()),
+                Some(WatchMessage::Events(events)) => {
+                    self.coming.extend(events.selections().iter().cloned())
+                }
                 Some(WatchMessage::Progress { revision, .. }) if revision > self.keys.revision => {
                     self.keys.revision = revision;
                     return Ok(KeysUpdate::Unchanged);
                 }
                 Some(WatchMessage::Created { .. } | WatchMessage::Progress { .. }) => {}
-                // The range is not empty, and this follower cancels nothing. For every other end of the watcher, the keys are read again.
+                // The range is not empty, and this follower cancels nothing. For every other end of
+                // the watcher, the keys are read again.
                 Some(
-                    WatchMessage::Compacted { .. } | WatchMessage::CreateRefused { .. } | WatchMessage::Canceled { .. },
+                    WatchMessage::Compacted { .. }
+                    | WatchMessage::CreateRefused { .. }
+                    | WatchMessage::Canceled { .. },
                 ) => self.stream = None,
             }
         }

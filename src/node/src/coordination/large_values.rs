@@ -1,7 +1,7 @@
 //! One copy of each large value for all requests that keep it.
 //!
-//! Each read of the store can copy a value. Thousands of waiting requests can read the same key, and keep its value until they
-//! have their turn. No limit of memory counts these copies.
+//! Each read of the store can copy a value. Thousands of waiting requests can read the same key,
+//! and keep its value until they have their turn. No limit of memory counts these copies.
 
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ use model::KeyValue;
 
 use crate::weak_map::WeakMap;
 
-/// Size in bytes from which a value is shared. A request counts with more than this in the memory of its user.
+/// Size in bytes from which a value is shared. A request counts with more than this in the memory
+/// of its user.
 pub(super) const SHARED_BYTES_MIN: usize = 16 * 1024;
 
 /// The large value of each key that requests have read last, as long as one of them keeps it.
@@ -67,6 +68,9 @@ mod tests {
         };
         let all = [1, 1, 2, 2].map(read);
         assert_eq!(all.each_ref().map(|value| value[0]), [1, 1, 2, 2]);
-        assert_eq!([all[0].as_ptr(), all[2].as_ptr()], [all[1].as_ptr(), all[3].as_ptr()]);
+        assert_eq!(
+            [all[0].as_ptr(), all[2].as_ptr()],
+            [all[1].as_ptr(), all[3].as_ptr()]
+        );
     }
 }

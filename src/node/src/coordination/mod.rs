@@ -1,6 +1,8 @@
-//! Recipes other than claims: barriers, latches, counters, groups, queues, schedules and configuration.
+//! Recipes other than claims: barriers, latches, counters, groups, queues, schedules and
+//! configuration.
 //!
-//! `recipes` defines what their commands do. This module proposes them, and waits until the keys of a recipe meet a condition.
+//! `recipes` defines what their commands do. This module proposes them, and waits until the keys of
+//! a recipe meet a condition.
 
 pub(crate) mod client_wait;
 pub(crate) mod cron;

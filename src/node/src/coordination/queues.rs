@@ -1,7 +1,8 @@
 //! Work queues: sending, taking and settling messages.
 //!
-//! Consumers that wait for the same queue on this member take turns: one of them watches the queue, so a new message causes one attempt per
-//! member instead of one per consumer. A consumer that hangs up before it has its message returns it.
+//! Consumers that wait for the same queue on this member take turns: one of them watches the queue,
+//! so a new message causes one attempt per member instead of one per consumer. A consumer that
+//! hangs up before it has its message returns it.
 
 use std::time::Duration;
 
@@ -17,10 +18,12 @@ use crate::error::{Error, Unavailable};
 use crate::long_requests::wait_for_store;
 use crate::sub_handles::Queues;
 
-/// Maximum number of messages from the hub that wait for the watching consumer. Beyond it, the stream continues from history.
+/// Maximum number of messages from the hub that wait for the watching consumer. Beyond it, the
+/// stream continues from history.
 const QUEUED_MESSAGES: usize = 16;
 
-/// Maximum number of messages that clients send to a queue. Each full KiB of a message counts as another one.
+/// Maximum number of messages that clients send to a queue. Each full KiB of a message counts as
+/// another one.
 pub const MESSAGES_MAX: i64 = 100_000;
 
 /// Longest wait for the store between two commands that move dead letters.
@@ -30,10 +33,16 @@ impl Queues<'_> {
     /// Whether the queue with this prefix of messages has about [`MESSAGES_MAX`] messages.
     #[must_use]
     pub fn is_full(self, messages: &Bytes) -> bool {
-        self.handle.context().reader.size_within(&KeyRange::prefix(messages.clone())).weight() >= MESSAGES_MAX
+        self.handle
+            .context()
+            .reader
+            .size_within(&KeyRange::prefix(messages.clone()))
+            .weight()
+            >= MESSAGES_MAX
     }
 
-    /// Takes the oldest available message, and waits for one at most for `wait`. Returns the store's revision and the outcome.
+    /// Takes the oldest available message, and waits for one at most for `wait`. Returns the
+    /// store's revision and the outcome.
     ///
     /// # Errors
     ///
@@ -41,18 +50,27 @@ impl Queues<'_> {
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future returns a message that it took to the queue, unless the request may arrive again.
-    pub async fn take(self, identity: Identity, take: Take, wait: Duration) -> Result<(Revision, TakeOutcome), Error> {
+    /// Dropping the future returns a message that it took to the queue, unless the request may
+    /// arrive again.
+    pub async fn take(
+        self,
+        identity: Identity,
+        take: Take,
+        wait: Duration,
+    ) -> Result<(Revision, TakeOutcome), Error> {
         let deadline = Instant::now() + wait;
         let (mut revision, mut outcome) = self.take_now(&identity, &take).await?;
         if !matches!(outcome, TakeOutcome::Empty { .. }) || wait.is_zero() {
             return Ok((revision, outcome));
         }
         let mut permission = self.handle.auth().watch_permission(&identity);
-        let may_take = |rights: &Rights| rights.may(Right::Read, &KeyRange::prefix(take.messages.clone()));
+        let may_take =
+            |rights: &Rights| rights.may(Right::Read, &KeyRange::prefix(take.messages.clone()));
         let turns = self.handle.inner().turns.of(&take.messages);
         let turn = wait_for_clients(deadline, permission.during(may_take, turns.acquire())).await;
-        let Ok(turn) = turn else { return Ok((revision, outcome)) };
+        let Ok(turn) = turn else {
+            return Ok((revision, outcome));
+        };
         let _turn = turn?.map_err(|_closed| Unavailable::Stopped)?;
         // The first attempt needs no change: the consumer before it may have left messages.
         let mut seen = None;
@@ -63,12 +81,13 @@ impl Queues<'_> {
                 }
                 Ok(self.handle.turn_of_woken(&identity).await)
             };
-            let _woken = match wait_for_clients(deadline, permission.during(may_take, something)).await {
-                Ok(Ok(Ok(woken))) => woken,
-                Ok(Ok(Err(Unavailable::Stopped))) | Err(_) => break,
-                Ok(Ok(Err(error))) => return Err(error.into()),
-                Ok(Err(rejection)) => return Err(rejection.into()),
-            };
+            let _woken =
+                match wait_for_clients(deadline, permission.during(may_take, something)).await {
+                    Ok(Ok(Ok(woken))) => woken,
+                    Ok(Ok(Err(Unavailable::Stopped))) | Err(_) => break,
+                    Ok(Ok(Err(error))) => return Err(error.into()),
+                    Ok(Err(rejection)) => return Err(rejection.into()),
+                };
             (revision, outcome) = self.take_now(permission.identity(), &take).await?;
             seen = Some(revision);
         }
@@ -76,50 +95,84 @@ impl Queues<'_> {
     }
 
     /// Takes a message if one is available, even behind dead letters.
-    async fn take_now(self, identity: &Identity, take: &Take) -> Result<(Revision, TakeOutcome), Error> {
+    async fn take_now(
+        self,
+        identity: &Identity,
+        take: &Take,
+    ) -> Result<(Revision, TakeOutcome), Error> {
         loop {
             let (answer, answered) = oneshot::channel();
-            let (handle, identity, take) = (self.handle.clone(), identity.clone(), take.clone());
+            let handle = self.handle.clone();
+            let identity = identity.clone();
+            let take = take.clone();
             tokio::spawn(async move {
                 let outcome = handle.run(identity.clone(), take).await;
-                let unheard = answer.send(outcome).err().filter(|_| handle.request().is_none());
+                let unheard = answer
+                    .send(outcome)
+                    .err()
+                    .filter(|_| handle.request().is_none());
                 if let Some(Ok((_, TakeOutcome::Taken { message, hold, .. }))) = unheard {
                     handle.queues().give_back(identity, message, hold).await;
                 }
             });
             match answered.await.map_err(|_stopped| Unavailable::Stopped)?? {
                 (_, TakeOutcome::Empty { try_again: true }) => {
-                    // Otherwise large dead letters fill the memtables, and all writes wait for the disk.
-                    let _late = timeout(STORE_WAIT_MAX, wait_for_store(&self.handle.context().reader)).await;
+                    // Otherwise large dead letters fill the memtables, and all writes wait for the
+                    // disk.
+                    let _late = timeout(
+                        STORE_WAIT_MAX,
+                        wait_for_store(&self.handle.context().reader),
+                    )
+                    .await;
                 }
                 taken => return Ok(taken),
             }
         }
     }
 
-    /// Returns the message of a consumer that hung up to the queue. If this fails too, the message returns when its lease ends.
+    /// Returns the message of a consumer that hung up to the queue. If this fails too, the message
+    /// returns when its lease ends.
     async fn give_back(self, identity: Identity, message: KeyValue, hold: KeyValue) {
         let token = hold.create_revision;
-        let settle = Settle { message: message.key, hold: hold.key, token, verdict: Verdict::Return { delay: None } };
+        let settle = Settle {
+            message: message.key,
+            hold: hold.key,
+            token,
+            verdict: Verdict::Return { delay: None },
+        };
         if let Err(error) = self.handle.run(identity, settle).await {
             tracing::debug!(%error, "could not give back the message of a consumer that hung up");
         }
     }
 
-    /// Waits until a message may have become available after revision `seen`: a new message, an ended hold, or compacted history.
-    async fn something_to_take(self, caller: &Identity, take: &Take, seen: Revision) -> Result<(), Unavailable> {
+    /// Waits until a message may have become available after revision `seen`: a new message, an
+    /// ended hold, or compacted history.
+    async fn something_to_take(
+        self,
+        caller: &Identity,
+        take: &Take,
+        seen: Revision,
+    ) -> Result<(), Unavailable> {
         let stream = self.handle.watch(QUEUED_MESSAGES);
         stream.set_reader(ReaderId::of_user(caller.tenant()));
         for prefix in [&take.messages, &take.holds] {
-            stream.create(WatchRequest::new(KeyRange::prefix(prefix.clone())).starting_at(seen.next())).await;
+            stream
+                .create(
+                    WatchRequest::new(KeyRange::prefix(prefix.clone())).starting_at(seen.next()),
+                )
+                .await;
         }
         loop {
             match stream.recv().await.ok_or(Unavailable::Stopped)? {
                 WatchMessage::Events(events) if frees_something(&events, take) => return Ok(()),
-                WatchMessage::Compacted { .. } | WatchMessage::CreateRefused { .. } | WatchMessage::Canceled { .. } => {
+                WatchMessage::Compacted { .. }
+                | WatchMessage::CreateRefused { .. }
+                | WatchMessage::Canceled { .. } => {
                     return Ok(());
                 }
-                WatchMessage::Events(_) | WatchMessage::Created { .. } | WatchMessage::Progress { .. } => {}
+                WatchMessage::Events(_)
+                | WatchMessage::Created { .. }
+                | WatchMessage::Progress { .. } => {}
             }
         }
     }
@@ -146,10 +199,23 @@ mod tests {
         let node = testing::start(directory.path().join("a")).await;
         let handle = node.handle();
         let eve = testing::enable_auth(&handle).await;
-        let session = Session::Existing(handle.leases().grant(eve.clone(), LeaseId::NONE, 600).await.unwrap().1);
-        let [messages, holds, dead, attempts_max] =
-            ["messages/", "holds/", "dead/", "max"].map(|name| Bytes::from(format!("/eve/queues/q/{name}")));
-        let take = Take { messages: messages.clone(), holds: holds.clone(), dead, attempts_max, session };
+        let session = Session::Existing(
+            handle
+                .leases()
+                .grant(eve.clone(), LeaseId::NONE, 600)
+                .await
+                .unwrap()
+                .1,
+        );
+        let [messages, holds, dead, attempts_max] = ["messages/", "holds/", "dead/", "max"]
+            .map(|name| Bytes::from(format!("/eve/queues/q/{name}")));
+        let take = Take {
+            messages: messages.clone(),
+            holds: holds.clone(),
+            dead,
+            attempts_max,
+            session,
+        };
         let turn = handle.turn_of_woken(&eve).await;
         let producer = async {
             while handle.inner().turns.of(&messages).available_permits() > 0 {
@@ -157,15 +223,35 @@ mod tests {
             }
             for number in 0..20 {
                 let key = format!("/eve/queues/q/messages/{number}").into();
-                handle.put(eve.clone(), PutRequest { key, ..PutRequest::default() }).await.unwrap();
+                handle
+                    .put(
+                        eve.clone(),
+                        PutRequest {
+                            key,
+                            ..PutRequest::default()
+                        },
+                    )
+                    .await
+                    .unwrap();
             }
-            let loans = handle.range(&eve, RangeRequest::new(KeyRange::prefix(holds))).await.unwrap();
+            let loans = handle
+                .range(&eve, RangeRequest::new(KeyRange::prefix(holds)))
+                .await
+                .unwrap();
             drop(turn);
             loans.count
         };
-        let (taken, loans) = tokio::join!(handle.queues().take(eve.clone(), take, Duration::from_secs(60)), producer);
+        let (taken, loans) = tokio::join!(
+            handle
+                .queues()
+                .take(eve.clone(), take, Duration::from_secs(60)),
+            producer
+        );
         assert_eq!(loans, 0);
-        assert!(matches!(taken, Ok((_, TakeOutcome::Taken { .. }))), "{taken:?}");
+        assert!(
+            matches!(taken, Ok((_, TakeOutcome::Taken { .. }))),
+            "{taken:?}"
+        );
         drop(handle);
         node.stop().await.unwrap();
     }

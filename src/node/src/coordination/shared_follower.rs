@@ -1,10 +1,13 @@
 //! One follower for all requests that wait for the same keys, such as the parties of a barrier.
 //!
-//! A task follows the keys, makes one summary of them, and wakes only the requests whose condition is true. So a change costs one step for each
-//! key and one for each request. The task ends with the last request.
+//! A task follows the keys, makes one summary of them, and wakes only the requests whose condition
+//! is true. So a change costs one step for each key and one for each request. The task ends with
+//! the last request.
 //!
-//! - The task takes all changes that are ready together. So a request can miss a revision, and its condition must stay true once it is.
-//! - The task reads with the rights of the member. Each request checks the rights of its own client.
+//! - The task takes all changes that are ready together. So a request can miss a revision, and its
+//!   condition must stay true once it is.
+//! - The task reads with the rights of the member. Each request checks the rights of its own
+//!   client.
 
 use std::any::TypeId;
 use std::sync::Arc;
@@ -33,7 +36,8 @@ const UPDATES_MAX: usize = 4096;
 /// Number of requests that the task examines before it lets other tasks run.
 const WAITERS_AT_ONCE: usize = 128;
 
-/// Shortest and longest pause after a summary. Between them, a pause takes as long as the work before it.
+/// Shortest and longest pause after a summary. Between them, a pause takes as long as the work
+/// before it.
 const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(200)];
 
 /// Time between two requests for progress, while a request needs a newer revision.
@@ -63,8 +67,9 @@ struct SharedFollower<S> {
 }
 
 impl Handle {
-    /// Waits until the summary of the keys with `prefix` meets a condition, at most for `wait`. Returns that summary, or the last one. It is never
-    /// older than `since`, which this member must have applied. All requests for one prefix must summarise in the same way.
+    /// Waits until the summary of the keys with `prefix` meets a condition, at most for `wait`.
+    /// Returns that summary, or the last one. It is never older than `since`, which this member
+    /// must have applied. All requests for one prefix must summarise in the same way.
     ///
     /// # Errors
     ///
@@ -82,12 +87,19 @@ impl Handle {
         summarise: impl Fn(&Keys) -> S + Send + 'static,
         is_met: impl Fn(&S) -> bool + Send + 'static,
     ) -> Result<Summary<S>, Error> {
-        let (range, deadline) = (KeyRange::prefix(prefix.clone()), Instant::now() + wait);
+        let range = KeyRange::prefix(prefix.clone());
+        let deadline = Instant::now() + wait;
         let waited = async {
             let id = (prefix.clone(), TypeId::of::<S>());
-            let shared = self.inner().followed_keys.inboxes.get_or_create(&id, Arc::default);
+            let shared = self
+                .inner()
+                .followed_keys
+                .inboxes
+                .get_or_create(&id, Arc::default);
             // On the heap, because many requests wait.
-            let inbox = Box::pin(shared.get_or_try_init(|| self.start_shared(caller, id, summarise))).await?;
+            let inbox =
+                Box::pin(shared.get_or_try_init(|| self.start_shared(caller, id, summarise)))
+                    .await?;
             let inbox: &Inbox<S> = inbox.downcast_ref().expect("the id has the type");
             match wait_for_clients(deadline, inbox.wait(since, is_met)).await {
                 Ok(summary) => summary,
@@ -95,19 +107,32 @@ impl Handle {
             }
         };
         let may_read = |rights: &Rights| rights.may(Right::Read, &range);
-        self.auth().watch_permission(caller).during(may_read, waited).await?
+        self.auth()
+            .watch_permission(caller)
+            .during(may_read, waited)
+            .await?
     }
 
-    /// Starts the task for the prefix in `id`. The first read counts towards the limits of `caller`.
+    /// Starts the task for the prefix in `id`. The first read counts towards the limits of
+    /// `caller`.
     async fn start_shared<S: Send + Sync + 'static>(
         &self,
         caller: &Identity,
         id: (Bytes, TypeId),
         summarise: impl Fn(&Keys) -> S + Send + 'static,
     ) -> Result<AnyInbox, Error> {
-        let follower = self.follow_keys(caller, KeyRange::prefix(id.0.clone())).await?.for_member()?;
-        let (member, (sender, arrivals)) = (self.plain(), mpsc::channel(ARRIVALS_MAX));
-        let mut task = SharedFollower { follower, arrivals, waiters: Vec::new(), needed: Revision::ZERO };
+        let follower = self
+            .follow_keys(caller, KeyRange::prefix(id.0.clone()))
+            .await?
+            .for_member()?;
+        let member = self.plain();
+        let (sender, arrivals) = mpsc::channel(ARRIVALS_MAX);
+        let mut task = SharedFollower {
+            follower,
+            arrivals,
+            waiters: Vec::new(),
+            needed: Revision::ZERO,
+        };
         tokio::spawn(async move {
             if let Err(error) = task.run(summarise).await {
                 // Later requests start a new task.
@@ -120,10 +145,21 @@ impl Handle {
 }
 
 impl<S: Send + Sync> Inbox<S> {
-    async fn wait(&self, since: Revision, is_met: impl Fn(&S) -> bool + Send + 'static) -> Result<Summary<S>, Error> {
+    async fn wait(
+        &self,
+        since: Revision,
+        is_met: impl Fn(&S) -> bool + Send + 'static,
+    ) -> Result<Summary<S>, Error> {
         let (answer, answered) = oneshot::channel();
-        let waiter = Waiter { since, is_met: Box::new(is_met), answer };
-        self.0.send(waiter).await.map_err(|_ended| Unavailable::Stopped)?;
+        let waiter = Waiter {
+            since,
+            is_met: Box::new(is_met),
+            answer,
+        };
+        self.0
+            .send(waiter)
+            .await
+            .map_err(|_ended| Unavailable::Stopped)?;
         answered.await.map_err(|_ended| Unavailable::Stopped)?
     }
 }
@@ -133,7 +169,8 @@ impl<S: Send + Sync> SharedFollower<S> {
     async fn run(&mut self, summarise: impl Fn(&Keys) -> S + Send) -> Result<(), Error> {
         let mut unchanged = None;
         loop {
-            let (begun, keys) = (Instant::now(), self.follower.keys());
+            let begun = Instant::now();
+            let keys = self.follower.keys();
             let of_keys = unchanged.take().unwrap_or_else(|| {
                 Arc::new(if keys.len() > KEYS_AT_ONCE {
                     beside_other_tasks(|| summarise(keys))
@@ -148,14 +185,19 @@ impl<S: Send + Sync> SharedFollower<S> {
                     yield_now().await;
                 }
             }
-            let (work, [shortest, longest]) = (begun.elapsed(), PAUSES);
+            let work = begun.elapsed();
+            let [shortest, longest] = PAUSES;
             if work >= shortest {
                 sleep(work.min(longest)).await;
             }
-            let Some(first) = self.serve_until_update(&summary).await? else { return Ok(()) };
+            let Some(first) = self.serve_until_update(&summary).await? else {
+                return Ok(());
+            };
             let mut has_changed = first != KeysUpdate::Unchanged;
             for _ in 1..UPDATES_MAX {
-                let Some(update) = self.follower.next_update().now_or_never() else { break };
+                let Some(update) = self.follower.next_update().now_or_never() else {
+                    break;
+                };
                 has_changed |= update? != KeysUpdate::Unchanged;
             }
             unchanged = (!has_changed).then_some(summary.1);
@@ -163,7 +205,10 @@ impl<S: Send + Sync> SharedFollower<S> {
     }
 
     /// Takes new requests until the next update. Returns `None` if no request is left.
-    async fn serve_until_update(&mut self, summary: &Summary<S>) -> Result<Option<KeysUpdate>, Error> {
+    async fn serve_until_update(
+        &mut self,
+        summary: &Summary<S>,
+    ) -> Result<Option<KeysUpdate>, Error> {
         let mut ask_at = Instant::now();
         // Nothing may interrupt a read of all keys, because it would begin again.
         while !self.follower.must_reload() {
@@ -180,7 +225,8 @@ impl<S: Send + Sync> SharedFollower<S> {
                 }
                 update = self.follower.next_update() => return update.map(Some),
                 () = sleep_until(ask_at), if self.needed > summary.0 => {
-                    // The task must not wait for the hub here, because the hub can wait for the task.
+                    // The task must not wait for the hub here, because the hub can wait for the
+                    // task.
                     self.follower.ask_for_progress().now_or_never();
                     ask_at = Instant::now() + PROGRESS_INTERVAL;
                 }

@@ -1,11 +1,13 @@
-//! Barriers, latches, counters and groups: their commands, and waiting until their keys meet a condition.
+//! Barriers, latches, counters and groups: their commands, and waiting until their keys meet a
+//! condition.
 //!
-//! The waiting requests of a barrier share one follower of its keys. The end of a stream never counts as a change. A request that made a party's
-//! key and is dropped before its answer deletes the key; so does the member when the client loses the right to it. A party's session lives while
+//! The waiting requests of a barrier share one follower of its keys. The end of a stream never
+//! counts as a change. A request that made a party's key and is dropped before its answer deletes
+//! the key; so does the member when the client loses the right to it. A party's session lives while
 //! its request waits.
 //!
-//! A party passes a barrier only if it was present when the barrier opened. The follower can miss revisions, so for a party whose key is gone, the
-//! history decides.
+//! A party passes a barrier only if it was present when the barrier opened. The follower can miss
+//! revisions, so for a party whose key is gone, the history decides.
 
 use std::time::Duration;
 
@@ -25,7 +27,8 @@ use crate::sub_handles::Barriers;
 pub enum WaitOutcome<T> {
     /// Outcome of the recipe, or of a later change.
     Decided(T),
-    /// The party's key was deleted while it waited: its session ended, or another client deleted it.
+    /// The party's key was deleted while it waited: its session ended, or another client deleted
+    /// it.
     Lost,
 }
 
@@ -54,7 +57,9 @@ impl Parties {
     /// Summarises the barrier with `prefix`, whose parties are in `folder`.
     fn of(prefix: &[u8], folder: &[u8], keys: &Keys) -> Self {
         let parties = keys.iter().filter(|kv| kv.key.starts_with(folder));
-        let parties: Vec<_> = parties.map(|kv| (kv.key.clone(), kv.create_revision)).collect();
+        let parties: Vec<_> = parties
+            .map(|kv| (kv.key.clone(), kv.create_revision))
+            .collect();
         Self {
             oldest: parties.iter().map(|(_, created)| *created).min(),
             keys: parties,
@@ -75,7 +80,8 @@ impl Parties {
 }
 
 impl Barriers<'_> {
-    /// Waits for a condition of a barrier, whose parties are in `folder`. Returns `None` if the request does not wait, or if the member stops.
+    /// Waits for a condition of a barrier, whose parties are in `folder`. Returns `None` if the
+    /// request does not wait, or if the member stops.
     async fn wait_for_parties(
         self,
         identity: &Identity,
@@ -87,16 +93,24 @@ impl Barriers<'_> {
         if wait.is_zero() {
             return Ok(None);
         }
-        let (barrier, folder) = (prefix.clone(), folder.clone());
+        let barrier = prefix.clone();
+        let folder = folder.clone();
         let summarise = move |keys: &Keys| Parties::of(&barrier, &folder, keys);
-        match Box::pin(self.handle.wait_together(identity, prefix, since, wait, summarise, is_met)).await {
+        match Box::pin(
+            self.handle
+                .wait_together(identity, prefix, since, wait, summarise, is_met),
+        )
+        .await
+        {
             Err(Error::Unavailable(Unavailable::Stopped)) => Ok(None),
             waited => waited.map(Some),
         }
     }
 
     /// Takes a place at a synchroniser. Returns the outcome, and the guard of the place.
-    pub(crate) async fn take_place<R: Recipe<Outcome: ClaimingOutcome + Send + 'static> + Send + 'static>(
+    pub(crate) async fn take_place<
+        R: Recipe<Outcome: ClaimingOutcome + Send + 'static> + Send + 'static,
+    >(
         self,
         identity: Identity,
         gives_back: GiveBack,
@@ -107,7 +121,8 @@ impl Barriers<'_> {
         self.handle.locks().guarded(Some(gives_back), asked).await
     }
 
-    /// Enters a double barrier and waits until its round is ready, at most for `wait`. Returns the revision of that observation.
+    /// Enters a double barrier and waits until its round is ready, at most for `wait`. Returns the
+    /// revision of that observation.
     ///
     /// # Errors
     ///
@@ -122,14 +137,26 @@ impl Barriers<'_> {
         enter: Enter,
         wait: Duration,
     ) -> Result<(Revision, WaitOutcome<EnterOutcome>), Error> {
-        let (prefix, record) = (enter.prefix.clone(), enter.record.clone());
+        let prefix = enter.prefix.clone();
+        let record = enter.record.clone();
         let waiters = Bytes::from([&prefix[..], b"waiters/"].concat());
         let ready = Bytes::from([&prefix[..], b"ready"].concat());
-        // No party returns to a round that is ready, and the round may be ready because of this party.
-        let gives_back =
-            GiveBack { identity: identity.clone(), records: waiters.clone(), extent: GiveUpExtent::IfUncounted(ready) };
-        let (revision, outcome, place) = self.take_place(identity.clone(), gives_back, enter).await?;
-        let EnterOutcome::Entering { mut party, is_new, generation, present } = outcome else {
+        // No party returns to a round that is ready, and the round may be ready because of this
+        // party.
+        let gives_back = GiveBack {
+            identity: identity.clone(),
+            records: waiters.clone(),
+            extent: GiveUpExtent::IfUncounted(ready),
+        };
+        let (revision, outcome, place) =
+            self.take_place(identity.clone(), gives_back, enter).await?;
+        let EnterOutcome::Entering {
+            mut party,
+            is_new,
+            generation,
+            present,
+        } = outcome
+        else {
             return Ok((revision, place.keep(WaitOutcome::Decided(outcome))));
         };
         self.handle.inner().large_values.share_kv(&mut party);
@@ -138,20 +165,45 @@ impl Barriers<'_> {
         let own = party.clone();
         let is_met = move |now: &Parties| now.is_ready || !now.has(&own);
         let decided = self.wait_for_parties(&identity, (&prefix, &waiters), revision, wait, is_met);
-        let decided = self.handle.sessions().while_renewing(&identity, party.lease, decided);
+        let decided = self
+            .handle
+            .sessions()
+            .while_renewing(&identity, party.lease, decided);
         let (revision, met) = match permission.during(may_enter, decided).await?? {
             Some((_, now)) if !now.has(&party) => {
                 let is_open = |record: &[u8]| Round::read(record).ready >= generation;
-                let has_passed = Box::pin(self.has_passed(&identity, &party, &record, is_open)).await?;
-                let ready = EnterOutcome::Ready { party, is_new, generation };
-                (self.handle.revision(), if has_passed { WaitOutcome::Decided(ready) } else { WaitOutcome::Lost })
+                let has_passed =
+                    Box::pin(self.has_passed(&identity, &party, &record, is_open)).await?;
+                let ready = EnterOutcome::Ready {
+                    party,
+                    is_new,
+                    generation,
+                };
+                (
+                    self.handle.revision(),
+                    if has_passed {
+                        WaitOutcome::Decided(ready)
+                    } else {
+                        WaitOutcome::Lost
+                    },
+                )
             }
-            Some((revision, now)) if now.is_ready => {
-                (revision, WaitOutcome::Decided(EnterOutcome::Ready { party, is_new, generation }))
-            }
+            Some((revision, now)) if now.is_ready => (
+                revision,
+                WaitOutcome::Decided(EnterOutcome::Ready {
+                    party,
+                    is_new,
+                    generation,
+                }),
+            ),
             last => {
                 let present = last.map_or(present, |(_, now)| now.keys.len());
-                let outcome = EnterOutcome::Entering { party, is_new, generation, present };
+                let outcome = EnterOutcome::Entering {
+                    party,
+                    is_new,
+                    generation,
+                    present,
+                };
                 (self.handle.revision(), WaitOutcome::Decided(outcome))
             }
         };
@@ -164,8 +216,14 @@ impl Barriers<'_> {
     ///
     /// See [`Error`].
     pub async fn round(self, caller: &Identity, record: Bytes) -> Result<Round, Error> {
-        let read = self.handle.range(caller, RangeRequest::new(KeyRange::Single(record))).await?;
-        Ok(read.kvs.first().map_or_else(Round::default, |kv| Round::read(&kv.value)))
+        let read = self
+            .handle
+            .range(caller, RangeRequest::new(KeyRange::Single(record)))
+            .await?;
+        Ok(read
+            .kvs
+            .first()
+            .map_or_else(Round::default, |kv| Round::read(&kv.value)))
     }
 
     /// Leaves a double barrier and waits until all parties have left, at most for `wait`.
@@ -177,24 +235,53 @@ impl Barriers<'_> {
     /// # Cancel safety
     ///
     /// Dropping the future does not undo the leaving.
-    pub async fn leave(self, identity: Identity, leave: Leave, wait: Duration) -> Result<LeaveStatus, Error> {
-        let (prefix, lease) = (leave.prefix.clone(), leave.lease);
-        let (revision, LeaveOutcome { generation, remaining, was_ready }) =
-            self.handle.run(identity.clone(), leave).await?;
+    pub async fn leave(
+        self,
+        identity: Identity,
+        leave: Leave,
+        wait: Duration,
+    ) -> Result<LeaveStatus, Error> {
+        let prefix = leave.prefix.clone();
+        let lease = leave.lease;
+        let (
+            revision,
+            LeaveOutcome {
+                generation,
+                remaining,
+                was_ready,
+            },
+        ) = self.handle.run(identity.clone(), leave).await?;
         if remaining == 0 || !was_ready {
-            return Ok(LeaveStatus { generation, remaining: 0, revision });
+            return Ok(LeaveStatus {
+                generation,
+                remaining: 0,
+                revision,
+            });
         }
         let waiters = Bytes::from([&prefix[..], b"waiters/"].concat());
         let is_met = move |now: &Parties| now.have_left_since(revision);
         let decided = self.wait_for_parties(&identity, (&prefix, &waiters), revision, wait, is_met);
-        let (remaining, revision) = match self.handle.sessions().while_renewing(&identity, lease, decided).await? {
+        let (remaining, revision) = match self
+            .handle
+            .sessions()
+            .while_renewing(&identity, lease, decided)
+            .await?
+        {
             Some((seen, now)) if now.have_left_since(revision) => (0, seen),
-            last => (last.map_or(remaining, |(_, now)| now.keys.len()), self.handle.revision()),
+            last => (
+                last.map_or(remaining, |(_, now)| now.keys.len()),
+                self.handle.revision(),
+            ),
         };
-        Ok(LeaveStatus { generation, remaining, revision })
+        Ok(LeaveStatus {
+            generation,
+            remaining,
+            revision,
+        })
     }
 
-    /// Arrives at a cyclic barrier and waits until it trips, at most for `wait`. Returns the revision of that observation.
+    /// Arrives at a cyclic barrier and waits until it trips, at most for `wait`. Returns the
+    /// revision of that observation.
     ///
     /// # Errors
     ///
@@ -211,10 +298,21 @@ impl Barriers<'_> {
     ) -> Result<(Revision, WaitOutcome<ArriveOutcome>), Error> {
         let prefix = arrive.prefix.clone();
         let parties = Bytes::from([&prefix[..], b"parties/"].concat());
-        let gives_back =
-            GiveBack { identity: identity.clone(), records: parties.clone(), extent: GiveUpExtent::IfUnseen };
-        let (revision, outcome, place) = self.take_place(identity.clone(), gives_back, arrive).await?;
-        let ArriveOutcome::Waiting { mut party, is_new, generation, arrived } = outcome else {
+        let gives_back = GiveBack {
+            identity: identity.clone(),
+            records: parties.clone(),
+            extent: GiveUpExtent::IfUnseen,
+        };
+        let (revision, outcome, place) = self
+            .take_place(identity.clone(), gives_back, arrive)
+            .await?;
+        let ArriveOutcome::Waiting {
+            mut party,
+            is_new,
+            generation,
+            arrived,
+        } = outcome
+        else {
             return Ok((revision, place.keep(WaitOutcome::Decided(outcome))));
         };
         self.handle.inner().large_values.share_kv(&mut party);
@@ -223,26 +321,45 @@ impl Barriers<'_> {
         let own = party.clone();
         let is_met = move |now: &Parties| !now.has(&own);
         let decided = self.wait_for_parties(&identity, (&prefix, &parties), revision, wait, is_met);
-        let decided = self.handle.sessions().while_renewing(&identity, party.lease, decided);
+        let decided = self
+            .handle
+            .sessions()
+            .while_renewing(&identity, party.lease, decided);
         let (revision, met) = match permission.during(may_arrive, decided).await?? {
             Some((revision, now)) if !now.has(&party) => {
                 let record = Bytes::from([&prefix[..], b"generation"].concat());
-                let is_open = |record: &[u8]| recipes::sync::cycle(record).is_some_and(|(now, _)| now > generation);
-                let has_passed = Box::pin(self.has_passed(&identity, &party, &record, is_open)).await?;
+                let is_open = |record: &[u8]| {
+                    recipes::sync::cycle(record).is_some_and(|(now, _)| now > generation)
+                };
+                let has_passed =
+                    Box::pin(self.has_passed(&identity, &party, &record, is_open)).await?;
                 let tripped = ArriveOutcome::Tripped { generation };
-                (revision, if has_passed { WaitOutcome::Decided(tripped) } else { WaitOutcome::Lost })
+                (
+                    revision,
+                    if has_passed {
+                        WaitOutcome::Decided(tripped)
+                    } else {
+                        WaitOutcome::Lost
+                    },
+                )
             }
             last => {
                 let arrived = last.map_or(arrived, |(_, now)| now.keys.len());
-                let outcome = ArriveOutcome::Waiting { party, is_new, generation, arrived };
+                let outcome = ArriveOutcome::Waiting {
+                    party,
+                    is_new,
+                    generation,
+                    arrived,
+                };
                 (self.handle.revision(), WaitOutcome::Decided(outcome))
             }
         };
         Ok((revision, place.keep(met)))
     }
 
-    /// Whether a party was present when its barrier opened. From that revision on, `is_open` is true for the value of `record`. Returns false if
-    /// the history that would show it is compacted.
+    /// Whether a party was present when its barrier opened. From that revision on, `is_open` is
+    /// true for the value of `record`. Returns false if the history that would show it is
+    /// compacted.
     async fn has_passed(
         self,
         identity: &Identity,
@@ -250,10 +367,20 @@ impl Barriers<'_> {
         record: &Bytes,
         is_open: impl Fn(&[u8]) -> bool,
     ) -> Result<bool, Error> {
-        let open_since = |found: Option<KeyValue>| found.filter(|kv| is_open(&kv.value)).map(|kv| kv.mod_revision);
-        let is_own = |found: Option<KeyValue>| found.is_some_and(|kv| kv.create_revision == party.create_revision);
-        let Some(mut open) = open_since(self.key_at(identity, record, Revision::ZERO).await?) else { return Ok(false) };
-        // Usually the last change of the record has opened the barrier. Otherwise a binary search finds that change.
+        let open_since = |found: Option<KeyValue>| {
+            found
+                .filter(|kv| is_open(&kv.value))
+                .map(|kv| kv.mod_revision)
+        };
+        let is_own = |found: Option<KeyValue>| {
+            found.is_some_and(|kv| kv.create_revision == party.create_revision)
+        };
+        let Some(mut open) = open_since(self.key_at(identity, record, Revision::ZERO).await?)
+        else {
+            return Ok(false);
+        };
+        // Usually the last change of the record has opened the barrier. Otherwise a binary search
+        // finds that change.
         if is_own(self.key_at(identity, &party.key, open.previous()).await?) {
             return Ok(true);
         }
@@ -265,12 +392,24 @@ impl Barriers<'_> {
                 None => closed = middle,
             }
         }
-        Ok(is_own(self.key_at(identity, &party.key, open.previous()).await?))
+        Ok(is_own(
+            self.key_at(identity, &party.key, open.previous()).await?,
+        ))
     }
 
-    /// Reads a key at a revision from the local state. Returns `None` also if the revision is compacted.
-    async fn key_at(self, identity: &Identity, key: &Bytes, revision: Revision) -> Result<Option<KeyValue>, Error> {
-        let read = RangeRequest { revision, serializable: true, ..RangeRequest::new(KeyRange::Single(key.clone())) };
+    /// Reads a key at a revision from the local state. Returns `None` also if the revision is
+    /// compacted.
+    async fn key_at(
+        self,
+        identity: &Identity,
+        key: &Bytes,
+        revision: Revision,
+    ) -> Result<Option<KeyValue>, Error> {
+        let read = RangeRequest {
+            revision,
+            serializable: true,
+            ..RangeRequest::new(KeyRange::Single(key.clone()))
+        };
         match self.handle.range(identity, read).await {
             Err(Error::Rejected(Rejection::Compacted)) => Ok(None),
             read => Ok(read?.kvs.into_iter().next()),

@@ -1,10 +1,14 @@
-//! Clock of timers: while this member leads, it ends the waits of rollouts and starts the runs of schedules.
+//! Clock of timers: while this member leads, it ends the waits of rollouts and starts the runs of
+//! schedules.
 //!
-//! Timers are replicated ([`Timer`]), and so is the end of a wait: the leader proposes it to its own log, in the term in which it decided. For a
-//! schedule the proposal includes the next due time. Times of day are those of the leader's wall clock. The bake time of a rollout's step uses
-//! its monotonic clock, from when it saw the timer. A new leader counts from zero, so a step can take longer, but never less.
+//! Timers are replicated ([`Timer`]), and so is the end of a wait: the leader proposes it to its
+//! own log, in the term in which it decided. For a schedule the proposal includes the next due
+//! time. Times of day are those of the leader's wall clock. The bake time of a rollout's step uses
+//! its monotonic clock, from when it saw the timer. A new leader counts from zero, so a step can
+//! take longer, but never less.
 //!
-//! A new leader reads all timers, and then follows their changes. Namespaces take turns with their due timers.
+//! A new leader reads all timers, and then follows their changes. Namespaces take turns with their
+//! due timers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::from_fn;
@@ -14,7 +18,9 @@ use bytes::Bytes;
 use consensus::{Leadership, beside_other_tasks};
 use futures::StreamExt;
 use futures::stream;
-use model::{AppliedBatch, Event, EventKind, KeyRange, KeyValue, RangeRequest, Rejection, Term, namespace_of};
+use model::{
+    AppliedBatch, Event, EventKind, KeyRange, KeyValue, RangeRequest, Rejection, Term, namespace_of,
+};
 use recipes::Command;
 use recipes::config::{EndWait, TIMERS, Timer, Wait};
 use recipes::sync::{Schedule, ScheduleTimer, Tick};
@@ -33,7 +39,8 @@ const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// Time until the end of a wait is proposed again, if it was not applied.
 const RETRY_AFTER: Duration = Duration::from_secs(3);
 
-/// Maximum of that time, which doubles with each refusal. A forged record is refused for ever, and each attempt occupies all members.
+/// Maximum of that time, which doubles with each refusal. A forged record is refused for ever, and
+/// each attempt occupies all members.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
 
 /// Maximum number of proposals at a time.
@@ -70,7 +77,9 @@ impl TimerClock {
     /// Runs until the consensus is gone.
     pub(crate) async fn run(mut self) {
         let mut announced = self.context.consensus.leadership();
-        let (mut known, mut timers, mut is_complete) = (Leadership::None, Timers::default(), false);
+        let mut known = Leadership::None;
+        let mut timers = Timers::default();
+        let mut is_complete = false;
         loop {
             let leadership = *announced.borrow_and_update();
             if leadership != known {
@@ -80,9 +89,14 @@ impl TimerClock {
             }
             let wake = match leadership {
                 Leadership::Leader { term } => {
-                    is_complete = is_complete || beside_other_tasks(|| self.read_again(&mut timers));
+                    is_complete =
+                        is_complete || beside_other_tasks(|| self.read_again(&mut timers));
                     let next = self.end_due(term, &mut timers).await;
-                    if is_complete { next } else { Some(Instant::now() + RETRY_AFTER) }
+                    if is_complete {
+                        next
+                    } else {
+                        Some(Instant::now() + RETRY_AFTER)
+                    }
                 }
                 Leadership::Follower { .. } | Leadership::None => None,
             };
@@ -105,17 +119,27 @@ impl TimerClock {
 
     /// Proposes the end of waits that are over. Returns the time of the next check.
     async fn end_due(&self, term: Term, timers: &mut Timers) -> Option<Instant> {
-        let (now, now_ms) = (Instant::now(), self.context.proposer.wall_clock_ms());
+        let now = Instant::now();
+        let now_ms = self.context.proposer.wall_clock_ms();
         let due = beside_other_tasks(|| timers.take_due(now, now_ms));
-        // Before the first proposal: a stream of proposals does not yield as long as they fail at once.
+        // Before the first proposal: a stream of proposals does not yield as long as they fail at
+        // once.
         let commands = map_yielding(due, |due| (due.timer_key(), self.command(due))).await;
-        let (long, short): (Vec<_>, Vec<_>) =
-            commands.into_iter().partition(|(_, ending)| ending.as_ref().is_ok_and(|ending| ending.is_long));
-        let end = |(key, ending): (Bytes, Result<Ending, Stuck>)| async move { (key, self.end(term, ending).await) };
-        let mut ended: Vec<_> = stream::iter(short).map(end).buffer_unordered(PROPOSALS_MAX).collect().await;
+        let (long, short): (Vec<_>, Vec<_>) = commands
+            .into_iter()
+            .partition(|(_, ending)| ending.as_ref().is_ok_and(|ending| ending.is_long));
+        let end = |(key, ending): (Bytes, Result<Ending, Stuck>)| async move {
+            (key, self.end(term, ending).await)
+        };
+        let mut ended: Vec<_> = stream::iter(short)
+            .map(end)
+            .buffer_unordered(PROPOSALS_MAX)
+            .collect()
+            .await;
         // Those that get no turn are due again later.
         ended.extend(one_by_one(long.into_iter().map(end).collect()).await);
-        let (mut failed, mut last) = (0, None);
+        let mut failed = 0;
+        let mut last = None;
         for (key, result) in ended {
             match result {
                 Ok(()) => {}
@@ -132,33 +156,48 @@ impl TimerClock {
         timers.next_check(now, now_ms)
     }
 
-    /// Reads all timers. Known ones that have not changed continue. Returns false if the state cannot be read.
+    /// Reads all timers. Known ones that have not changed continue. Returns false if the state
+    /// cannot be read.
     fn read_again(&mut self, timers: &mut Timers) -> bool {
-        self.facts.known(self.context.reader.applied().map(|applied| applied.index));
+        self.facts
+            .known(self.context.reader.applied().map(|applied| applied.index));
         let all = RangeRequest::new(KeyRange::prefix(Bytes::from_static(TIMERS)));
         let read = self.context.reader.range(&all);
         match &read {
             Ok(read) => timers.replace(&read.kvs, Instant::now()),
-            Err(error) => tracing::error!(%error, "the timers of rollouts and schedules cannot be read"),
+            Err(error) => {
+                tracing::error!(%error, "the timers of rollouts and schedules cannot be read")
+            }
         }
         read.is_ok()
     }
 
     fn command(&self, due: Due) -> Result<Ending, Stuck> {
         match due {
-            Due::Rollout(end) => Ok(Ending { command: Command::EndWait(end), is_long: true }),
+            Due::Rollout(end) => Ok(Ending {
+                command: Command::EndWait(end),
+                is_long: true,
+            }),
             Due::Schedule { key, due_ms } => self.tick(key, due_ms),
         }
     }
 
     async fn end(&self, term: Term, ending: Result<Ending, Stuck>) -> Result<(), Stuck> {
         let command = model::Command::Recipe(ending?.command.encode());
-        self.context.proposer.propose_as_leader(term, command).await.map(drop).map_err(Stuck::Now)
+        self.context
+            .proposer
+            .propose_as_leader(term, command)
+            .await
+            .map(drop)
+            .map_err(Stuck::Now)
     }
 
     /// Returns the run of a schedule that is due. Runs that were missed meanwhile are skipped.
     fn tick(&self, key: Bytes, due_ms: u64) -> Result<Ending, Stuck> {
-        let read = self.context.reader.range(&RangeRequest::new(KeyRange::Single(key.clone())));
+        let read = self
+            .context
+            .reader
+            .range(&RangeRequest::new(KeyRange::Single(key.clone())));
         let read = read.map_err(|error| Stuck::Now(error.into()))?;
         let next_ms = match read.kvs.first().and_then(|kv| Schedule::read(&kv.value)) {
             Some(schedule) => match Cron::parse(&schedule.cron, &schedule.time_zone) {
@@ -172,15 +211,25 @@ impl TimerClock {
             None => None,
         };
         // The run takes the schedule from its lease. That can end the lease with all its keys.
-        let is_long = read.kvs.iter().any(|kv| kv.value.len() >= LONG_SCHEDULE_BYTES || kv.lease.is_some());
-        let command = Command::Tick(Tick { key, due_ms, next_ms, value: cron::text_of(due_ms).into() });
+        let is_long = read
+            .kvs
+            .iter()
+            .any(|kv| kv.value.len() >= LONG_SCHEDULE_BYTES || kv.lease.is_some());
+        let command = Command::Tick(Tick {
+            key,
+            due_ms,
+            next_ms,
+            value: cron::text_of(due_ms).into(),
+        });
         Ok(Ending { command, is_long })
     }
 }
 
-/// Runs proposals one after the other for a [`LONG_TURN`], and drops the rest. Other writes get about half of the time.
+/// Runs proposals one after the other for a [`LONG_TURN`], and drops the rest. Other writes get
+/// about half of the time.
 async fn one_by_one<F: Future>(proposals: Vec<F>) -> Vec<F::Output> {
-    let (end, mut results) = (Instant::now() + LONG_TURN, Vec::new());
+    let end = Instant::now() + LONG_TURN;
+    let mut results = Vec::new();
     for proposal in proposals {
         let begun = Instant::now();
         if begun >= end {
@@ -192,7 +241,8 @@ async fn one_by_one<F: Future>(proposals: Vec<F>) -> Vec<F::Output> {
     results
 }
 
-/// Lets other tasks run after the work on each item. The search for the next time of a schedule can take milliseconds.
+/// Lets other tasks run after the work on each item. The search for the next time of a schedule can
+/// take milliseconds.
 async fn map_yielding<T, U>(items: Vec<T>, work: impl Fn(T) -> U) -> Vec<U> {
     let mut results = Vec::with_capacity(items.len());
     for item in items {
@@ -236,11 +286,23 @@ impl Due {
     fn of(timer: &KeyValue) -> Option<(Self, Wait)> {
         let key = timer.key.slice(TIMERS.len()..);
         if let Some(due_ms) = ScheduleTimer::read(&timer.value).map(|timer| timer.until_ms) {
-            let is_schedule = Tick { key: key.clone(), due_ms, next_ms: None, value: Bytes::new() }.check().is_ok();
+            let is_schedule = Tick {
+                key: key.clone(),
+                due_ms,
+                next_ms: None,
+                value: Bytes::new(),
+            }
+            .check()
+            .is_ok();
             return is_schedule.then_some((Self::Schedule { key, due_ms }, Wait::UntilMs(due_ms)));
         }
-        let end = EndWait { set: key, written: timer.mod_revision };
-        let wait = Timer::parse(&timer.value).filter(|_| Command::EndWait(end.clone()).check().is_ok())?.wait;
+        let end = EndWait {
+            set: key,
+            written: timer.mod_revision,
+        };
+        let wait = Timer::parse(&timer.value)
+            .filter(|_| Command::EndWait(end.clone()).check().is_ok())?
+            .wait;
         Some((Self::Rollout(end), wait))
     }
 }
@@ -281,7 +343,9 @@ impl Timers {
         for timer in timers {
             let is_same = |due: &Due| Due::of(timer).is_some_and(|(now, _)| now == *due);
             match known.by_key.remove_entry(&timer.key) {
-                Some((key, (end, due, pause))) if is_same(&due) => self.insert(key, end, due, pause),
+                Some((key, (end, due, pause))) if is_same(&due) => {
+                    self.insert(key, end, due, pause)
+                }
                 Some(_) | None => self.set(timer, now),
             }
         }
@@ -291,8 +355,13 @@ impl Timers {
     fn set(&mut self, timer: &KeyValue, now: Instant) {
         self.remove(&timer.key);
         // Copied, because it outlives the log entry.
-        let timer = KeyValue { key: Bytes::copy_from_slice(&timer.key), ..timer.clone() };
-        let Some((due, wait)) = Due::of(&timer) else { return };
+        let timer = KeyValue {
+            key: Bytes::copy_from_slice(&timer.key),
+            ..timer.clone()
+        };
+        let Some((due, wait)) = Due::of(&timer) else {
+            return;
+        };
         let end = match wait {
             Wait::UntilMs(at_ms) => End::AtMs(at_ms),
             Wait::ForMs(wait) => End::At(now + Duration::from_millis(wait.into())),
@@ -318,24 +387,31 @@ impl Timers {
         Some((due, pause))
     }
 
-    /// Doubles the time until the next attempt if the end of a timer was refused. A full store is not the timer's fault.
+    /// Doubles the time until the next attempt if the end of a timer was refused. A full store is
+    /// not the timer's fault.
     fn back_off(&mut self, key: Bytes, error: &Error, now: Instant) {
-        let is_refused = matches!(error, Error::Rejected(rejection) if *rejection != Rejection::NoSpace);
+        let is_refused =
+            matches!(error, Error::Rejected(rejection) if *rejection != Rejection::NoSpace);
         if is_refused && let Some((due, pause)) = self.remove(&key) {
             let pause = (2 * pause).min(RETRY_AFTER_MAX);
             self.insert(key, End::At(now + pause), due, pause);
         }
     }
 
-    /// Takes some of the timers that are due at `now`, which is `now_ms` by the wall clock. Their namespaces take turns. Without a change they
-    /// are due again after [`RETRY_AFTER`], or later if they were refused.
+    /// Takes some of the timers that are due at `now`, which is `now_ms` by the wall clock. Their
+    /// namespaces take turns. Without a change they are due again after [`RETRY_AFTER`], or later
+    /// if they were refused.
     fn take_due(&mut self, now: Instant, now_ms: u64) -> Vec<Due> {
-        let by_wall_clock = take_until(&mut self.by_wall_clock, now_ms).map(|(at_ms, key)| (End::AtMs(at_ms), key));
+        let by_wall_clock =
+            take_until(&mut self.by_wall_clock, now_ms).map(|(at_ms, key)| (End::AtMs(at_ms), key));
         let by_instant = take_until(&mut self.by_instant, now).map(|(at, key)| (End::At(at), key));
         for (end, key) in by_wall_clock.chain(by_instant) {
             self.waiting.insert(namespace(&key), (end, key.clone()));
         }
-        let keys: Vec<Bytes> = from_fn(|| self.waiting.pop()).take(DUE_MAX).map(|(_, key)| key).collect();
+        let keys: Vec<Bytes> = from_fn(|| self.waiting.pop())
+            .take(DUE_MAX)
+            .map(|(_, key)| key)
+            .collect();
         let take = |key| {
             let (due, pause) = self.remove(&key)?;
             self.insert(key, End::At(now + pause), due.clone(), pause);
@@ -348,8 +424,12 @@ impl Timers {
         if !self.waiting.is_empty() {
             return Some(now);
         }
-        let left = |at_ms: u64| Duration::from_millis(at_ms.saturating_sub(now_ms)).min(LOOK_AGAIN_AFTER);
-        let by_wall_clock = self.by_wall_clock.first().map(|(at_ms, _)| now + left(*at_ms));
+        let left =
+            |at_ms: u64| Duration::from_millis(at_ms.saturating_sub(now_ms)).min(LOOK_AGAIN_AFTER);
+        let by_wall_clock = self
+            .by_wall_clock
+            .first()
+            .map(|(at_ms, _)| now + left(*at_ms));
         let by_instant = self.by_instant.first().map(|(at, _)| *at);
         by_wall_clock.into_iter().chain(by_instant).min()
     }
@@ -357,12 +437,21 @@ impl Timers {
 
 /// Removes and returns the timers that end at `now` or before.
 fn take_until<T: Ord>(ends: &mut BTreeSet<(T, Bytes)>, now: T) -> impl Iterator<Item = (T, Bytes)> {
-    from_fn(move || if ends.first()?.0 <= now { ends.pop_first() } else { None })
+    from_fn(move || {
+        if ends.first()?.0 <= now {
+            ends.pop_first()
+        } else {
+            None
+        }
+    })
 }
 
 /// The namespace in the key of a timer; empty if the key has none.
 fn namespace(key: &[u8]) -> &[u8] {
-    key.strip_prefix(TIMERS).and_then(namespace_of).map(|(namespace, _)| namespace).unwrap_or_default()
+    key.strip_prefix(TIMERS)
+        .and_then(namespace_of)
+        .map(|(namespace, _)| namespace)
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -376,41 +465,71 @@ mod tests {
 
     fn timer(set: &str, written: i64, value: &str) -> KeyValue {
         let key = [TIMERS, set.as_bytes()].concat().into();
-        KeyValue { key, value: value.to_owned().into(), mod_revision: Revision::new(written), ..KeyValue::default() }
+        KeyValue {
+            key,
+            value: value.to_owned().into(),
+            mod_revision: Revision::new(written),
+            ..KeyValue::default()
+        }
     }
 
     /// Returns the timers that are due, and the milliseconds until the next check.
     fn look(timers: &mut Timers, now: Instant, now_ms: u64) -> (Vec<String>, Option<u128>) {
-        let owners = timers.take_due(now, now_ms).into_iter().map(|due| match due {
-            Due::Rollout(EndWait { set: owner, .. }) | Due::Schedule { key: owner, .. } => {
-                String::from_utf8_lossy(&owner).into_owned()
-            }
-        });
-        (owners.collect(), timers.next_check(now, now_ms).map(|next| (next - now).as_millis()))
+        let owners = timers
+            .take_due(now, now_ms)
+            .into_iter()
+            .map(|due| match due {
+                Due::Rollout(EndWait { set: owner, .. }) | Due::Schedule { key: owner, .. } => {
+                    String::from_utf8_lossy(&owner).into_owned()
+                }
+            });
+        (
+            owners.collect(),
+            timers
+                .next_check(now, now_ms)
+                .map(|next| (next - now).as_millis()),
+        )
     }
 
     #[test]
     fn a_bake_time_counts_from_when_its_timer_was_seen() {
-        let (mut timers, start) = (Timers::default(), Instant::now());
+        let mut timers = Timers::default();
+        let start = Instant::now();
         let baking = |written| timer("/a/", written, r#"{"version":2,"step":0,"for_ms":1000}"#);
         let at = |ms| start + Duration::from_millis(ms);
         timers.set(&baking(5), at(0));
         assert_eq!(look(&mut timers, at(0), 0), (vec![], Some(1000)));
         assert_eq!(look(&mut timers, at(999), 0), (vec![], Some(1)));
         timers.set(&baking(6), at(999));
-        assert_eq!(look(&mut timers, at(999), 0), (vec![], Some(1000)), "it was set again");
-        assert_eq!(look(&mut timers, at(1999), 0), (vec!["/a/".to_owned()], Some(3000)));
+        assert_eq!(
+            look(&mut timers, at(999), 0),
+            (vec![], Some(1000)),
+            "it was set again"
+        );
+        assert_eq!(
+            look(&mut timers, at(1999), 0),
+            (vec!["/a/".to_owned()], Some(3000))
+        );
         assert_eq!(look(&mut timers, at(4998), 0), (vec![], Some(1)));
-        assert_eq!(look(&mut timers, at(4999), 0), (vec!["/a/".to_owned()], Some(3000)), "its end was not applied");
+        assert_eq!(
+            look(&mut timers, at(4999), 0),
+            (vec!["/a/".to_owned()], Some(3000)),
+            "its end was not applied"
+        );
         timers.replace(&[baking(6)], at(5999));
-        assert_eq!(look(&mut timers, at(5999), 0), (vec![], Some(2000)), "it continues");
+        assert_eq!(
+            look(&mut timers, at(5999), 0),
+            (vec![], Some(2000)),
+            "it continues"
+        );
         timers.replace(&[], at(6000));
         assert_eq!(look(&mut timers, at(9999), 0), (vec![], None));
     }
 
     #[test]
     fn a_time_of_day_is_that_of_the_wall_clock() {
-        let (mut timers, now) = (Timers::default(), Instant::now());
+        let mut timers = Timers::default();
+        let now = Instant::now();
         for timer in [
             timer("/a/", 5, r#"{"version":2,"step":0,"until_ms":50000}"#),
             timer("/b/", 6, r#"{"version":2,"step":0,"until_ms":70000}"#),
@@ -421,15 +540,26 @@ mod tests {
         ] {
             timers.set(&timer, now);
         }
-        assert_eq!(look(&mut timers, now, 10_000), (vec![], Some(10_000)), "the clock may be set meanwhile");
+        assert_eq!(
+            look(&mut timers, now, 10_000),
+            (vec![], Some(10_000)),
+            "the clock may be set meanwhile"
+        );
         assert_eq!(look(&mut timers, now, 49_999), (vec![], Some(1)));
-        assert_eq!(look(&mut timers, now, 50_000), (vec!["/a/".to_owned()], Some(1)));
-        assert_eq!(look(&mut timers, now, 50_001), (vec!["/ns/schedules/e".to_owned()], Some(3000)));
+        assert_eq!(
+            look(&mut timers, now, 50_000),
+            (vec!["/a/".to_owned()], Some(1))
+        );
+        assert_eq!(
+            look(&mut timers, now, 50_001),
+            (vec!["/ns/schedules/e".to_owned()], Some(3000))
+        );
     }
 
     #[test]
     fn a_refused_timer_is_tried_less_and_less_often() {
-        let (mut timers, mut now) = (Timers::default(), Instant::now());
+        let mut timers = Timers::default();
+        let mut now = Instant::now();
         let schedule = timer("/ns/schedules/e", 5, r#"{"until_ms":7,"queue":"q"}"#);
         let mut fail = |timers: &mut Timers, error: Error| {
             let key = timers.take_due(now, 7)[0].timer_key();
@@ -439,12 +569,19 @@ mod tests {
             pause.as_secs()
         };
         timers.set(&schedule, Instant::now());
-        assert_eq!(fail(&mut timers, crate::error::Unavailable::Timeout.into()), 3);
+        assert_eq!(
+            fail(&mut timers, crate::error::Unavailable::Timeout.into()),
+            3
+        );
         assert_eq!(fail(&mut timers, Rejection::NoSpace.into()), 3);
         let pauses = [(); 9].map(|()| fail(&mut timers, Rejection::RequestTooLarge.into()));
         assert_eq!(pauses, [6, 12, 24, 48, 96, 192, 384, 600, 600]);
         timers.set(&schedule, Instant::now());
-        assert_eq!(fail(&mut timers, Rejection::RequestTooLarge.into()), 6, "it was set again");
+        assert_eq!(
+            fail(&mut timers, Rejection::RequestTooLarge.into()),
+            6,
+            "it was set again"
+        );
     }
 
     #[tokio::test]
@@ -465,13 +602,19 @@ mod tests {
             sleep(Duration::from_millis(200)).await;
             begun
         };
-        assert_eq!(one_by_one((0..100).map(proposal).collect()).await, [0, 400, 800]);
+        assert_eq!(
+            one_by_one((0..100).map(proposal).collect()).await,
+            [0, 400, 800]
+        );
     }
 
     #[test]
     fn namespaces_take_turns_with_all_their_due_timers() {
-        let (mut timers, now) = (Timers::default(), Instant::now());
-        let due_at = |name: &str, at_ms: u64| timer(name, 5, &format!(r#"{{"until_ms":{at_ms},"queue":"q"}}"#));
+        let mut timers = Timers::default();
+        let now = Instant::now();
+        let due_at = |name: &str, at_ms: u64| {
+            timer(name, 5, &format!(r#"{{"until_ms":{at_ms},"queue":"q"}}"#))
+        };
         for number in 0..3 * DUE_MAX {
             timers.set(&due_at(&format!("/a/schedules/{number:04}"), 7), now);
         }
@@ -481,16 +624,38 @@ mod tests {
         // It waits for its turn, and gets a later time.
         timers.set(&due_at("/a/schedules/0500", 99), now);
         let (taken, _) = look(&mut timers, now, 9);
-        assert_eq!(taken[..4], ["/b/schedules/soon", "/a/schedules/0501", "/b/schedules/late", "/a/schedules/0502"]);
+        assert_eq!(
+            taken[..4],
+            [
+                "/b/schedules/soon",
+                "/a/schedules/0501",
+                "/b/schedules/late",
+                "/a/schedules/0502"
+            ]
+        );
     }
 
     #[test]
     fn many_timers_are_taken_in_parts() {
-        let (mut timers, now) = (Timers::default(), Instant::now());
+        let mut timers = Timers::default();
+        let now = Instant::now();
         for number in 0..DUE_MAX + 2 {
-            timers.set(&timer(&format!("/ns/schedules/{number}"), 5, r#"{"until_ms":7,"queue":"q"}"#), now);
+            timers.set(
+                &timer(
+                    &format!("/ns/schedules/{number}"),
+                    5,
+                    r#"{"until_ms":7,"queue":"q"}"#,
+                ),
+                now,
+            );
         }
-        assert_eq!((timers.take_due(now, 7).len(), timers.next_check(now, 7)), (DUE_MAX, Some(now)));
-        assert_eq!((timers.take_due(now, 7).len(), timers.next_check(now, 7)), (2, Some(now + RETRY_AFTER)));
+        assert_eq!(
+            (timers.take_due(now, 7).len(), timers.next_check(now, 7)),
+            (DUE_MAX, Some(now))
+        );
+        assert_eq!(
+            (timers.take_due(now, 7).len(), timers.next_check(now, 7)),
+            (2, Some(now + RETRY_AFTER))
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! A queue whose owners take turns. An owner with many items delays the first item of another owner by one item.
+//! A queue whose owners take turns. An owner with many items delays the first item of another owner
+//! by one item.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -16,7 +17,10 @@ pub(crate) struct Turns<T> {
 
 impl<T> Default for Turns<T> {
     fn default() -> Self {
-        Self { by_owner: BTreeMap::new(), last: Bytes::new() }
+        Self {
+            by_owner: BTreeMap::new(),
+            last: Bytes::new(),
+        }
     }
 }
 
@@ -26,18 +30,27 @@ impl<T: Ord> Turns<T> {
     }
 
     pub(crate) fn insert(&mut self, owner: &[u8], item: T) {
-        self.by_owner.entry(Bytes::copy_from_slice(owner)).or_default().insert(item);
+        self.by_owner
+            .entry(Bytes::copy_from_slice(owner))
+            .or_default()
+            .insert(item);
     }
 
     pub(crate) fn remove(&mut self, owner: &[u8], item: &T) {
-        if self.by_owner.get_mut(owner).is_some_and(|items| items.remove(item) && items.is_empty()) {
+        if self
+            .by_owner
+            .get_mut(owner)
+            .is_some_and(|items| items.remove(item) && items.is_empty())
+        {
             self.by_owner.remove(owner);
         }
     }
 
     /// Gives the turn to the next owner. Returns its first item.
     pub(crate) fn pop(&mut self) -> Option<T> {
-        let later = self.by_owner.range::<Bytes, _>((Bound::Excluded(&self.last), Bound::Unbounded));
+        let later = self
+            .by_owner
+            .range::<Bytes, _>((Bound::Excluded(&self.last), Bound::Unbounded));
         self.last = later.chain(&self.by_owner).next()?.0.clone();
         let items = self.by_owner.get_mut(&self.last)?;
         let item = items.pop_first()?;

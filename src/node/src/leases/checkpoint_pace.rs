@@ -1,23 +1,25 @@
-//! Schedule of checkpoints for leases that no client renews. A lease that is renewed in time never gets a checkpoint, and elections do not make
-//! an abandoned lease immortal.
+//! Schedule of checkpoints for leases that no client renews. A lease that is renewed in time never
+//! gets a checkpoint, and elections do not make an abandoned lease immortal.
 //!
-//! A client renews every third of the TTL, so a lease counts as abandoned after three eighths. That suffices while leaders last longer. If the
-//! last leader did not, its abandoned leases have no checkpoint. So the next leader is quicker: the delays of any row of short-lived leaders
-//! together stay below an eighth of the TTL. An abandoned lease ends within twice its TTL and one grace for each election, provided that leaders
-//! last for half a second.
+//! A client renews every third of the TTL, so a lease counts as abandoned after three eighths. That
+//! suffices while leaders last longer. If the last leader did not, its abandoned leases have no
+//! checkpoint. So the next leader is quicker: the delays of any row of short-lived leaders together
+//! stay below an eighth of the TTL. An abandoned lease ends within twice its TTL and one grace for
+//! each election, provided that leaders last for half a second.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Divisor of a short leadership's duration: the next leader waits for the result until its first checkpoints.
+/// Divisor of a short leadership's duration: the next leader waits for the result until its first
+/// checkpoints.
 const HASTE: u32 = 4;
 
 /// Minimum time until the first checkpoints of a leader.
 const FIRST_AFTER_MIN: Duration = Duration::from_millis(500);
 
-/// Maximum time until a checkpoint, even for a long TTL. Restarts of all members lose everything that is not in the log, and may be more
-/// frequent than a TTL.
+/// Maximum time until a checkpoint, even for a long TTL. Restarts of all members lose everything
+/// that is not in the log, and may be more frequent than a TTL.
 const AFTER_MAX: Duration = Duration::from_secs(3600);
 
 /// Minimum remaining life after which a lease gets another checkpoint.
@@ -35,7 +37,10 @@ pub(crate) struct CheckpointPace {
 impl CheckpointPace {
     /// Records a change of the leader at `now`.
     pub(crate) fn leader_changed(&mut self, now: Instant) {
-        self.last = self.began.replace(now).map(|began| now.saturating_duration_since(began));
+        self.last = self
+            .began
+            .replace(now)
+            .map(|began| now.saturating_duration_since(began));
     }
 
     /// Time after a renewal or a grant until a lease with this `life` counts as abandoned.
@@ -43,19 +48,23 @@ impl CheckpointPace {
         (life * 3 / 8).min(AFTER_MAX)
     }
 
-    /// Time from the start of this leadership until a lease without a renewal gets its first checkpoint. `left` is its remaining life at that
-    /// start.
+    /// Time from the start of this leadership until a lease without a renewal gets its first
+    /// checkpoint. `left` is its remaining life at that start.
     pub(crate) fn first_after(&self, left: Duration, grace: Duration) -> Duration {
         let healthy = Self::healthy_after(left);
         match self.last {
-            // The bound is half the life and the time of an election, because the measured duration includes the election.
-            Some(last) if last < left / 2 + 2 * grace => healthy.min((last / HASTE).max(FIRST_AFTER_MIN)),
+            // The bound is half the life and the time of an election, because the measured duration
+            // includes the election.
+            Some(last) if last < left / 2 + 2 * grace => {
+                healthy.min((last / HASTE).max(FIRST_AFTER_MIN))
+            }
             Some(_) | None => healthy,
         }
     }
 }
 
-/// Time from a checkpoint with this remaining life until the next one, or `None` if there is no other. A lease of an hour has ten.
+/// Time from a checkpoint with this remaining life until the next one, or `None` if there is no
+/// other. A lease of an hour has ten.
 pub(crate) fn again_after(left: Duration) -> Option<Duration> {
     let after = (left / 2).min(AFTER_MAX);
     (left - after >= LEFT_MIN).then_some(after)

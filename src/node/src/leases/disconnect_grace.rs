@@ -1,9 +1,10 @@
 //! Grace period of a session after its last event stream has closed.
 //!
-//! A stream that seems open may have a dead client, so it renews nothing. A closed one shortens the session if its client has requested that,
-//! unless another stream of the session is open on this member. The shorter life is in the log: members with other streams of the session read it
-//! there, and renew the session once. A stream does neither after its client has lost the right to renew the session, and it no longer
-//! counts as open.
+//! A stream that seems open may have a dead client, so it renews nothing. A closed one shortens the
+//! session if its client has requested that, unless another stream of the session is open on this
+//! member. The shorter life is in the log: members with other streams of the session read it there,
+//! and renew the session once. A stream does neither after its client has lost the right to renew
+//! the session, and it no longer counts as open.
 
 use model::{Command, Identity, LeaseId, Rejection};
 
@@ -26,60 +27,115 @@ pub struct DisconnectGrace {
 }
 
 impl Sessions<'_> {
-    /// Registers a stream of a session. After its last stream has closed, the session ends in `seconds`, unless it is renewed. With 0, it ends at
-    /// once.
+    /// Registers a stream of a session. After its last stream has closed, the session ends in
+    /// `seconds`, unless it is renewed. With 0, it ends at once.
     #[must_use]
-    pub fn disconnect_grace(self, identity: Identity, lease: LeaseId, seconds: i64) -> DisconnectGrace {
-        let owner = self.handle.leases().info(lease).map(|info| info.owner).unwrap_or_default();
-        let number = self.handle.inner().session_streams.opened((lease, owner.clone()), identity.clone());
-        DisconnectGrace { handle: self.handle.plain(), identity, lease, owner, number, seconds, is_waived: false }
+    pub fn disconnect_grace(
+        self,
+        identity: Identity,
+        lease: LeaseId,
+        seconds: i64,
+    ) -> DisconnectGrace {
+        let owner = self
+            .handle
+            .leases()
+            .info(lease)
+            .map(|info| info.owner)
+            .unwrap_or_default();
+        let number = self
+            .handle
+            .inner()
+            .session_streams
+            .opened((lease, owner.clone()), identity.clone());
+        DisconnectGrace {
+            handle: self.handle.plain(),
+            identity,
+            lease,
+            owner,
+            number,
+            seconds,
+            is_waived: false,
+        }
     }
 
     /// Whether the client of a stream may still renew its session.
     fn may_renew(self, client: &Identity, lease: LeaseId) -> bool {
-        !AccessControl::is_withdrawn(client) && self.handle.auth().permit_renewal(client, lease).is_ok()
+        !AccessControl::is_withdrawn(client)
+            && self.handle.auth().permit_renewal(client, lease).is_ok()
     }
 
-    /// Whether a session has an open stream whose client may renew it. Other tasks run between the steps of the search.
+    /// Whether a session has an open stream whose client may renew it. Other tasks run between the
+    /// steps of the search.
     async fn has_stream(self, session: &(LeaseId, String)) -> bool {
         let streams = &self.handle.inner().session_streams;
         loop {
-            if let Some(has_stream) = streams.has_permitted(session, |client| self.may_renew(client, session.0)) {
+            if let Some(has_stream) =
+                streams.has_permitted(session, |client| self.may_renew(client, session.0))
+            {
                 return has_stream;
             }
             tokio::task::yield_now().await;
         }
     }
 
-    /// Shortens the remaining life of a session to `seconds`, until its next renewal. Never extends it.
-    async fn end_in(self, identity: &Identity, (lease, owner): (LeaseId, String), seconds: i64) -> Result<(), Error> {
-        // This member may be behind. Meanwhile authentication may be on, the client may have lost its rights, or the id may name another session.
+    /// Shortens the remaining life of a session to `seconds`, until its next renewal. Never extends
+    /// it.
+    async fn end_in(
+        self,
+        identity: &Identity,
+        (lease, owner): (LeaseId, String),
+        seconds: i64,
+    ) -> Result<(), Error> {
+        // This member may be behind. Meanwhile authentication may be on, the client may have lost
+        // its rights, or the id may name another session.
         self.handle.confirm_reads().await?;
         if self.handle.auth().is_enabled() {
             let leases = self.handle.leases();
             let check = || {
-                let is_same = leases.info(lease)?.owner == owner && !leases.is_foreign(identity, lease);
+                let is_same =
+                    leases.info(lease)?.owner == owner && !leases.is_foreign(identity, lease);
                 is_same.then(|| self.handle.auth().permit_renewal(identity, lease))
             };
-            leases.look_at(lease, check).ok_or(Rejection::LeaseNotFound)??;
+            leases
+                .look_at(lease, check)
+                .ok_or(Rejection::LeaseNotFound)??;
         }
         let command = if seconds > 0 {
-            Command::LeaseShorten { id: lease, remaining: seconds, owner }
+            Command::LeaseShorten {
+                id: lease,
+                remaining: seconds,
+                owner,
+            }
         } else {
-            Command::LeaseExpire { id: lease, stay: self.handle.leases().new_id(), owner }
+            Command::LeaseExpire {
+                id: lease,
+                stay: self.handle.leases().new_id(),
+                owner,
+            }
         };
-        self.handle.propose(Identity::cluster(), command).await.map(drop)
+        self.handle
+            .propose(Identity::cluster(), command)
+            .await
+            .map(drop)
     }
 }
 
 impl DisconnectGrace {
-    /// Renews the session. Returns false if the client may no longer do that, or if no leader answers.
+    /// Renews the session. Returns false if the client may no longer do that, or if no leader
+    /// answers.
     pub async fn renew(&self) -> bool {
         self.is_permitted(&self.identity)
-            && matches!(self.handle.leases().keep_alive_for(&self.identity, self.lease).await, Ok(Some(_)))
+            && matches!(
+                self.handle
+                    .leases()
+                    .keep_alive_for(&self.identity, self.lease)
+                    .await,
+                Ok(Some(_))
+            )
     }
 
-    /// Closes the stream without an effect on the session, because the member closed the stream or the session has ended.
+    /// Closes the stream without an effect on the session, because the member closed the stream or
+    /// the session has ended.
     pub fn waive(mut self) {
         self.is_waived = true;
     }
@@ -90,7 +146,8 @@ impl DisconnectGrace {
         self.seconds
     }
 
-    /// Whether a session that was shortened to `remaining` seconds may have been shortened by another stream of it.
+    /// Whether a session that was shortened to `remaining` seconds may have been shortened by
+    /// another stream of it.
     #[must_use]
     pub const fn explains(&self, remaining: i64) -> bool {
         remaining <= self.seconds
@@ -107,12 +164,17 @@ impl Drop for DisconnectGrace {
         let streams = &self.handle.inner().session_streams;
         streams.closed(&session, self.number);
         // The check of the rights gives the same result for a stream of the same client.
-        let is_same = |other: &Identity| *other == self.identity && !AccessControl::is_withdrawn(other);
-        let stays_open = || streams.has_permitted(&session, |other| is_same(other) || self.is_permitted(other));
+        let is_same =
+            |other: &Identity| *other == self.identity && !AccessControl::is_withdrawn(other);
+        let stays_open =
+            || streams.has_permitted(&session, |other| is_same(other) || self.is_permitted(other));
         if self.is_waived || stays_open() == Some(true) || !self.is_permitted(&self.identity) {
             return;
         }
-        let (handle, identity, lease, seconds) = (self.handle.clone(), self.identity.clone(), self.lease, self.seconds);
+        let handle = self.handle.clone();
+        let identity = self.identity.clone();
+        let lease = self.lease;
+        let seconds = self.seconds;
         tokio::spawn(async move {
             let end = || {
                 Box::pin(async {
@@ -123,7 +185,10 @@ impl Drop for DisconnectGrace {
                 })
             };
             // If this fails the session ends with its TTL.
-            if let Some(Err(error)) = handle.give_up_in_turn(identity.tenant().to_owned(), lease, end).await {
+            if let Some(Err(error)) = handle
+                .give_up_in_turn(identity.tenant().to_owned(), lease, end)
+                .await
+            {
                 tracing::debug!(%error, lease = lease.get(), "could not shorten a session whose stream closed");
             }
         });

@@ -1,15 +1,19 @@
-//! The lease keeper: the task that keeps the clocks of leases, answers keepalives, and proposes to revoke expired leases.
+//! The lease keeper: the task that keeps the clocks of leases, answers keepalives, and proposes to
+//! revoke expired leases.
 //!
-//! It owns the [`LeaseTable`] and follows the replicated facts. Its clocks run only while this member leads. Revocations and checkpoints are
-//! *proposed*, only to this member's own log, and only in the term in which they were decided. So a keeper that was deposed without noticing
+//! It owns the [`LeaseTable`] and follows the replicated facts. Its clocks run only while this
+//! member leads. Revocations and checkpoints are *proposed*, only to this member's own log, and
+//! only in the term in which they were decided. So a keeper that was deposed without noticing
 //! cannot end a lease that the next keeper has renewed.
 //!
-//! A keepalive is answered from memory and costs no log entry. First a quorum confirms that this member leads, as for a linearizable read,
-//! because the next keeper does not get the renewals of a deposed one. Many keepalives share one confirmation. If a checkpoint in the log gives
-//! the lease less time, the answer waits until the log has voided it.
+//! A keepalive is answered from memory and costs no log entry. First a quorum confirms that this
+//! member leads, as for a linearizable read, because the next keeper does not get the renewals of a
+//! deposed one. Many keepalives share one confirmation. If a checkpoint in the log gives the lease
+//! less time, the answer waits until the log has voided it.
 //!
-//! No decision depends on the wall clock. Deadlines, graces and paces use the leader's monotonic clock, remaining lives travel as durations, and
-//! the time of day in a proposal is for records. The wall clock is one of three parts of an id, and is never read back from it. So a clock that
+//! No decision depends on the wall clock. Deadlines, graces and paces use the leader's monotonic
+//! clock, remaining lives travel as durations, and the time of day in a proposal is for records.
+//! The wall clock is one of three parts of an id, and is never read back from it. So a clock that
 //! jumps by a day neither ends a lease nor keeps one.
 
 use std::collections::BTreeSet;
@@ -18,7 +22,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::{KeepaliveResult, Leadership, LeaseAuthority, LeaseLife, NotLeading, send_to_shared};
+use consensus::{
+    KeepaliveResult, Leadership, LeaseAuthority, LeaseLife, NotLeading, send_to_shared,
+};
 use futures::future::BoxFuture;
 use model::{AppliedBatch, Command, Identity, LeaseChange, LeaseId, LogIndex, Rejection, Term};
 use state::{DataSize, Reader};
@@ -66,9 +72,19 @@ impl KeeperHandle {
     ///
     /// # Errors
     ///
-    /// [`Unavailable::NoLeader`] when this member does not lead, or when the lease has expired and still exists. Ask again.
-    pub(crate) async fn keep_alive(&self, id: LeaseId, checked_at: Option<LogIndex>) -> KeepAliveAnswer {
-        self.ask(|answer| Request::KeepAlive { id, checked_at, answer }).await
+    /// [`Unavailable::NoLeader`] when this member does not lead, or when the lease has expired and
+    /// still exists. Ask again.
+    pub(crate) async fn keep_alive(
+        &self,
+        id: LeaseId,
+        checked_at: Option<LogIndex>,
+    ) -> KeepAliveAnswer {
+        self.ask(|answer| Request::KeepAlive {
+            id,
+            checked_at,
+            answer,
+        })
+        .await
     }
 
     /// Returns the remaining lives of leases, with `None` for each lease that does not exist.
@@ -81,7 +97,12 @@ impl KeeperHandle {
         ids: Vec<LeaseId>,
         checked_at: Option<LogIndex>,
     ) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
-        self.ask(|answer| Request::Lives { ids, checked_at, answer }).await
+        self.ask(|answer| Request::Lives {
+            ids,
+            checked_at,
+            answer,
+        })
+        .await
     }
 
     /// Returns a channel with the term in which this member leads and the keeper's clocks run.
@@ -94,18 +115,28 @@ impl KeeperHandle {
         request: impl FnOnce(oneshot::Sender<Result<T, Unavailable>>) -> Request,
     ) -> Result<T, Unavailable> {
         let (answer, answered) = oneshot::channel();
-        send_to_shared(&self.requests, request(answer)).await.map_err(|_| Unavailable::Stopped)?;
+        send_to_shared(&self.requests, request(answer))
+            .await
+            .map_err(|_| Unavailable::Stopped)?;
         answered.await.unwrap_or(Err(Unavailable::Stopped))
     }
 }
 
 impl LeaseAuthority for KeeperHandle {
-    fn renew(&self, leases: Vec<(LeaseId, Option<LogIndex>)>) -> BoxFuture<'static, Vec<KeepaliveResult>> {
+    fn renew(
+        &self,
+        leases: Vec<(LeaseId, Option<LogIndex>)>,
+    ) -> BoxFuture<'static, Vec<KeepaliveResult>> {
         let keeper = self.clone();
         Box::pin(async move {
-            let renewals = leases.into_iter().map(|(id, checked_at)| keeper.keep_alive(id, checked_at));
+            let renewals = leases
+                .into_iter()
+                .map(|(id, checked_at)| keeper.keep_alive(id, checked_at));
             let renewed = futures::future::join_all(renewals).await;
-            renewed.into_iter().map(|ttl| ttl.map_err(|_unavailable| NotLeading)).collect()
+            renewed
+                .into_iter()
+                .map(|ttl| ttl.map_err(|_unavailable| NotLeading))
+                .collect()
         })
     }
 
@@ -115,7 +146,11 @@ impl LeaseAuthority for KeeperHandle {
         checked_at: Option<LogIndex>,
     ) -> BoxFuture<'static, Result<Vec<Option<LeaseLife>>, NotLeading>> {
         let keeper = self.clone();
-        Box::pin(async move { KeeperHandle::lives(&keeper, ids, checked_at).await.map_err(|_unavailable| NotLeading) })
+        Box::pin(async move {
+            KeeperHandle::lives(&keeper, ids, checked_at)
+                .await
+                .map_err(|_unavailable| NotLeading)
+        })
     }
 }
 
@@ -126,7 +161,8 @@ pub(crate) struct Keeper {
     checkpoints: Checkpoints,
     /// Index up to which the keeper has followed the log.
     told: LogIndex,
-    /// Grants after `told` that the table already has. A further request must not start their clocks again.
+    /// Grants after `told` that the table already has. A further request must not start their
+    /// clocks again.
     early_grants: BTreeSet<(LogIndex, LeaseId)>,
     /// The last known leader, and its term.
     known: Option<(Leadership, Term)>,
@@ -141,8 +177,14 @@ pub(crate) struct Keeper {
     leadership: latest::Receiver<Leadership>,
 }
 
-/// Spawns a keeper with the present leases, which follows `facts`. A new leader gives each lease `grace` on top of its TTL.
-pub(crate) fn spawn(context: &Context, facts: FactReceiver, grace: Duration, tasks: &mut Tasks) -> KeeperHandle {
+/// Spawns a keeper with the present leases, which follows `facts`. A new leader gives each lease
+/// `grace` on top of its TTL.
+pub(crate) fn spawn(
+    context: &Context,
+    facts: FactReceiver,
+    grace: Duration,
+    tasks: &mut Tasks,
+) -> KeeperHandle {
     let (sender, requests) = mpsc::channel(REQUESTS_MAX);
     let (leading, is_leading) = latest::channel(None);
     let mut keeper = Keeper {
@@ -162,7 +204,10 @@ pub(crate) fn spawn(context: &Context, facts: FactReceiver, grace: Duration, tas
     };
     keeper.look_at_state();
     tasks.spawn("lease keeper", keeper.run());
-    let handle = KeeperHandle { requests: sender, leading: is_leading };
+    let handle = KeeperHandle {
+        requests: sender,
+        leading: is_leading,
+    };
     context.consensus.serve_leases(Arc::new(handle.clone()));
     handle
 }
@@ -172,7 +217,11 @@ impl Keeper {
     async fn run(mut self) {
         self.follow_leadership();
         loop {
-            let wake = [self.table.next_deadline(), self.checkpoints.next(&self.table), self.revocations.pause_end()];
+            let wake = [
+                self.table.next_deadline(),
+                self.checkpoints.next(&self.table),
+                self.revocations.pause_end(),
+            ];
             let wake = wake.into_iter().flatten().min();
             tokio::select! {
                 biased;
@@ -209,7 +258,9 @@ impl Keeper {
         for change in &batch.leases {
             match *change {
                 LeaseChange::Granted { id, ttl } => self.table.grant(id, ttl, Instant::now()),
-                LeaseChange::TtlChanged { id, ttl } => self.table.change_ttl(id, ttl, Instant::now()),
+                LeaseChange::TtlChanged { id, ttl } => {
+                    self.table.change_ttl(id, ttl, Instant::now())
+                }
                 LeaseChange::Checkpointed { id, remaining } => {
                     self.table.checkpoint(id, remaining, Instant::now());
                     self.table.shorten(id, remaining, Instant::now());
@@ -226,7 +277,12 @@ impl Keeper {
         let facts: Vec<_> = self.context.reader.leases();
         // A missed batch may have granted a new lease with the id of an earlier one.
         for (id, ..) in &facts {
-            if self.context.reader.lease_granted_at(*id).is_some_and(|at| at > self.told) {
+            if self
+                .context
+                .reader
+                .lease_granted_at(*id)
+                .is_some_and(|at| at > self.told)
+            {
                 self.forget(*id);
             }
         }
@@ -244,7 +300,10 @@ impl Keeper {
     fn follow_leadership(&mut self) {
         let leadership = *self.leadership.borrow_and_update();
         if leadership != Leadership::None {
-            self.context.metrics.leader_changes.fetch_add(1, Ordering::Relaxed);
+            self.context
+                .metrics
+                .leader_changes
+                .fetch_add(1, Ordering::Relaxed);
             let known = Some((leadership, self.context.consensus.term()));
             if self.known != known {
                 self.known = known;
@@ -256,9 +315,10 @@ impl Keeper {
             Leadership::Follower { .. } | Leadership::None => None,
         };
         #[cfg(feature = "seeded-bugs")]
-        let term = term.or(model::seeded_bug("expiry by a follower").then(|| self.context.consensus.term()));
-        // The channel has only the newest leadership. So a term in between may have been missed, with renewals by its leader that this member
-        // does not have.
+        let term = term
+            .or(model::seeded_bug("expiry by a follower").then(|| self.context.consensus.term()));
+        // The channel has only the newest leadership. So a term in between may have been missed,
+        // with renewals by its leader that this member does not have.
         if self.leading.send_replace(term) == term {
             return;
         }
@@ -270,10 +330,15 @@ impl Keeper {
             // These facts are older than the change of leadership.
             self.catch_up();
             if std::mem::replace(&mut self.led, term) == term {
-                self.table.resume(Instant::now(), self.grace, tenants(&self.context.reader));
+                self.table
+                    .resume(Instant::now(), self.grace, tenants(&self.context.reader));
             } else {
-                self.context.metrics.leads_since_ms.store(self.context.proposer.wall_clock_ms(), Ordering::Relaxed);
-                self.table.promote(Instant::now(), self.grace, tenants(&self.context.reader));
+                self.context
+                    .metrics
+                    .leads_since_ms
+                    .store(self.context.proposer.wall_clock_ms(), Ordering::Relaxed);
+                self.table
+                    .promote(Instant::now(), self.grace, tenants(&self.context.reader));
             }
         }
     }
@@ -285,34 +350,59 @@ impl Keeper {
         }
     }
 
-    /// Returns the term in which this keeper decides about leases. Its clocks then run, and those of no other member do.
+    /// Returns the term in which this keeper decides about leases. Its clocks then run, and those
+    /// of no other member do.
     fn authority(&self) -> Option<Term> {
         let term = (*self.leading.borrow())?;
-        self.context.consensus.is_confirmed_leader_in(term).then_some(term)
+        self.context
+            .consensus
+            .is_confirmed_leader_in(term)
+            .then_some(term)
     }
 
-    /// Answers a request. A failure to send the answer is ignored, because the client has then gone.
+    /// Answers a request. A failure to send the answer is ignored, because the client has then
+    /// gone.
     fn answer(&mut self, request: Request) {
         match request {
-            Request::KeepAlive { id, checked_at, answer } => self.renew(id, checked_at, answer),
-            Request::Lives { ids, checked_at, answer } => {
+            Request::KeepAlive {
+                id,
+                checked_at,
+                answer,
+            } => self.renew(id, checked_at, answer),
+            Request::Lives {
+                ids,
+                checked_at,
+                answer,
+            } => {
                 let _ = answer.send(self.lives(&ids, checked_at));
             }
         }
     }
 
-    fn lives(&mut self, ids: &[LeaseId], checked_at: Option<LogIndex>) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
+    fn lives(
+        &mut self,
+        ids: &[LeaseId],
+        checked_at: Option<LogIndex>,
+    ) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
         self.authority().ok_or(Unavailable::NoLeader)?;
         Ok(ids
             .iter()
-            .map(|id| if self.find(*id, checked_at) { self.table.life(*id, Instant::now()) } else { None })
+            .map(|id| {
+                if self.find(*id, checked_at) {
+                    self.table.life(*id, Instant::now())
+                } else {
+                    None
+                }
+            })
             .collect())
     }
 
-    /// Returns whether a lease exists that was granted at or before `checked_at`. The table then has it.
+    /// Returns whether a lease exists that was granted at or before `checked_at`. The table then
+    /// has it.
     ///
-    /// A client can have the answer to a grant or a revocation before the keeper has its batch. The keeper then reads the lease from the state.
-    /// It reads no other lease, because clients can cause this at will.
+    /// A client can have the answer to a grant or a revocation before the keeper has its batch. The
+    /// keeper then reads the lease from the state. It reads no other lease, because clients can
+    /// cause this at will.
     fn find(&mut self, id: LeaseId, checked_at: Option<LogIndex>) -> bool {
         let mut granted_at = self.context.reader.lease_granted_at(id);
         if granted_at.is_some_and(|at| at > self.told) {
@@ -320,13 +410,18 @@ impl Keeper {
             self.catch_up();
             granted_at = self.context.reader.lease_granted_at(id);
         }
-        let Some(at) = granted_at.filter(|at| checked_at.is_none_or(|checked_at| *at <= checked_at)) else {
+        let Some(at) =
+            granted_at.filter(|at| checked_at.is_none_or(|checked_at| *at <= checked_at))
+        else {
             return false;
         };
         let is_early = at > self.told && self.early_grants.insert((at, id));
         if is_early || !self.table.contains(id) {
             let reader = &self.context.reader;
-            let Some(lease) = reader.lease(id).filter(|_| reader.lease_granted_at(id) == Some(at)) else {
+            let Some(lease) = reader
+                .lease(id)
+                .filter(|_| reader.lease_granted_at(id) == Some(at))
+            else {
                 return false;
             };
             self.table.grant(id, lease.ttl, Instant::now());
@@ -336,20 +431,33 @@ impl Keeper {
     }
 
     /// Answers a keepalive: at once, or after the log has voided a checkpoint.
-    fn renew(&mut self, id: LeaseId, checked_at: Option<LogIndex>, answer: oneshot::Sender<KeepAliveAnswer>) {
+    fn renew(
+        &mut self,
+        id: LeaseId,
+        checked_at: Option<LogIndex>,
+        answer: oneshot::Sender<KeepAliveAnswer>,
+    ) {
         if self.authority().is_none() {
             let _ = answer.send(Err(Unavailable::NoLeader));
             return;
         }
-        let renewal = if self.find(id, checked_at) { self.table.renew(id, Instant::now()) } else { Renewal::Unknown };
+        let renewal = if self.find(id, checked_at) {
+            self.table.renew(id, Instant::now())
+        } else {
+            Renewal::Unknown
+        };
         match renewal {
             Renewal::Unknown => drop(answer.send(Ok(None))),
             Renewal::Renewed { ttl } => {
-                self.context.metrics.leases_renewed.fetch_add(1, Ordering::Relaxed);
+                self.context
+                    .metrics
+                    .leases_renewed
+                    .fetch_add(1, Ordering::Relaxed);
                 let _ = answer.send(Ok(Some(ttl)));
             }
             Renewal::Checkpointed { ttl } => self.checkpoints.void(id, ttl, answer),
-            // The revocation can wait for minutes. A keepalive that waited here would block all others in the call of its follower.
+            // The revocation can wait for minutes. A keepalive that waited here would block all
+            // others in the call of its follower.
             Renewal::Ending => drop(answer.send(Err(Unavailable::NoLeader))),
         }
     }
@@ -358,28 +466,47 @@ impl Keeper {
         if self.leading.borrow().is_none() {
             return;
         }
-        self.table.queue_due(Instant::now(), tenants(&self.context.reader));
+        self.table
+            .queue_due(Instant::now(), tenants(&self.context.reader));
         self.revocations.resume(Instant::now());
         while self.revocations.has_room() {
-            let Some(id) = self.table.next_expired() else { return };
+            let Some(id) = self.table.next_expired() else {
+                return;
+            };
             self.revoke(id, size_of_end(&self.context.reader, id));
         }
     }
 
     /// Adds the revocation of an expired lease to the line for its `weight`.
     fn revoke(&mut self, id: LeaseId, weight: i64) {
-        let (Some(term), reader) = (*self.leading.borrow(), &self.context.reader) else { return };
-        let owner = reader.lease(id).map(|lease| lease.owner).unwrap_or_default();
-        // The state may be ahead of the table, and have a new lease with this id. Its batch then replaces the expired lease.
+        let (Some(term), reader) = (*self.leading.borrow(), &self.context.reader) else {
+            return;
+        };
+        let owner = reader
+            .lease(id)
+            .map(|lease| lease.owner)
+            .unwrap_or_default();
+        // The state may be ahead of the table, and have a new lease with this id. Its batch then
+        // replaces the expired lease.
         if reader.lease_granted_at(id).is_some_and(|at| at > self.told) {
             return self.table.retry_at(id, Instant::now() + RETRY_AFTER);
         }
-        let (proposer, line) =
-            (Arc::clone(&self.context.proposer), Bytes::from(Identity::tenant_in(&owner).to_owned()));
-        let expire = Command::LeaseExpire { id, stay: proposer.ids().lease(), owner };
-        let revoke = async move { proposer.propose_in_term(term, expire, weight >= LONG).await.map(drop) };
+        let proposer = Arc::clone(&self.context.proposer);
+        let line = Bytes::from(Identity::tenant_in(&owner).to_owned());
+        let expire = Command::LeaseExpire {
+            id,
+            stay: proposer.ids().lease(),
+            owner,
+        };
+        let revoke = async move {
+            proposer
+                .propose_in_term(term, expire, weight >= LONG)
+                .await
+                .map(drop)
+        };
         if weight >= LONG {
-            self.revocations.add_long(&line, id, revoke, wait_for_flush(reader.clone()));
+            self.revocations
+                .add_long(&line, id, revoke, wait_for_flush(reader.clone()));
         } else if weight > DataSize::SMALL_LEASE_WEIGHT_MAX {
             self.revocations.add_medium(&line, id, weight, revoke);
         } else {
@@ -390,8 +517,15 @@ impl Keeper {
     fn revoked(&mut self, id: LeaseId, result: Result<(), Error>) {
         match result {
             // The batch of the revocation removes the lease from the table.
-            Ok(()) => drop(self.context.metrics.leases_expired.fetch_add(1, Ordering::Relaxed)),
-            Err(Error::Rejected(Rejection::NeedsTurn)) if self.table.is_ending(id) => self.revoke(id, LONG),
+            Ok(()) => drop(
+                self.context
+                    .metrics
+                    .leases_expired
+                    .fetch_add(1, Ordering::Relaxed),
+            ),
+            Err(Error::Rejected(Rejection::NeedsTurn)) if self.table.is_ending(id) => {
+                self.revoke(id, LONG)
+            }
             Err(Error::Rejected(Rejection::NeedsTurn)) => {}
             // The owner was deleted meanwhile, or a new lease has this id.
             Err(Error::Rejected(Rejection::LeaseNotFound)) if self.context.reader.has_lease(id) => {
@@ -406,18 +540,31 @@ impl Keeper {
     }
 
     fn checkpoint_due(&mut self) {
-        let Some(term) = *self.leading.borrow() else { return };
+        let Some(term) = *self.leading.borrow() else {
+            return;
+        };
         let proposer = Arc::clone(&self.context.proposer);
-        self.checkpoints.propose_due(&mut self.table, Instant::now(), move |checkpoints| {
-            let command = Command::LeaseCheckpoint(checkpoints);
-            Box::pin(async move { proposer.propose_as_leader(term, command).await.map(|(index, _)| index) })
-        });
+        self.checkpoints
+            .propose_due(&mut self.table, Instant::now(), move |checkpoints| {
+                let command = Command::LeaseCheckpoint(checkpoints);
+                Box::pin(async move {
+                    proposer
+                        .propose_as_leader(term, command)
+                        .await
+                        .map(|(index, _)| index)
+                })
+            });
     }
 }
 
 /// Returns a function that finds the tenant of a lease.
 fn tenants(reader: &Reader) -> impl Fn(LeaseId) -> String {
-    move |id| reader.lease(id).map(|lease| Identity::tenant_in(&lease.owner).to_owned()).unwrap_or_default()
+    move |id| {
+        reader
+            .lease(id)
+            .map(|lease| Identity::tenant_in(&lease.owner).to_owned())
+            .unwrap_or_default()
+    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Leases: the methods for the API.
 //!
-//! The existence of a lease is read from the state. Only the leader's keeper has the remaining life of a lease. This module requests it, over
-//! the network if another member leads.
+//! The existence of a lease is read from the state. Only the leader's keeper has the remaining life
+//! of a lease. This module requests it, over the network if another member leads.
 
 pub(crate) mod checkpoint_pace;
 pub(crate) mod checkpoints;
@@ -18,7 +18,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{Leadership, LeaseLife, NotLeading, in_own_task, uncancelled};
-use model::{Command, Identity, KeyValue, LeaseId, LogIndex, MemberId, Rejection, Revision, Right, namespace_of};
+use model::{
+    Command, Identity, KeyValue, LeaseId, LogIndex, MemberId, Rejection, Revision, Right,
+    namespace_of,
+};
 use recipes::config::Expect;
 use recipes::{OpenSession, PutExpiring, PutExpiringOutcome};
 use state::{LeaseInfo, Outcome};
@@ -32,31 +35,41 @@ use crate::sub_handles::{AccessControl, Leases};
 /// Largest TTL of a lease in seconds (etcd's figure).
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
 
-/// Maximum number of concurrent calls of one tenant that ask the leader for the lives of leases. Each takes one of the streams that votes need too.
+/// Maximum number of concurrent calls of one tenant that ask the leader for the lives of leases.
+/// Each takes one of the streams that votes need too.
 pub(crate) const LIFE_CALLS_MAX: usize = 128;
 
 /// Time after which a leader that could not answer is asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Leases<'_> {
-    /// Creates a lease with this id, or with a new one if it is zero. The TTL, in seconds, is raised to the minimum that outlives an election.
-    /// Returns the id and the granted TTL.
+    /// Creates a lease with this id, or with a new one if it is zero. The TTL, in seconds, is
+    /// raised to the minimum that outlives an election. Returns the id and the granted TTL.
     ///
     /// # Errors
     ///
     /// [`Rejection::LeaseTtlTooLarge`], [`Rejection::LeaseExists`]; see [`Error`].
-    pub async fn grant(self, identity: Identity, id: LeaseId, ttl: i64) -> Result<(Revision, LeaseId, i64), Error> {
+    pub async fn grant(
+        self,
+        identity: Identity,
+        id: LeaseId,
+        ttl: i64,
+    ) -> Result<(Revision, LeaseId, i64), Error> {
         let ttl = self.granted_ttl(ttl)?;
         let is_chosen = id.is_some();
         let id = if is_chosen { id } else { self.new_id() };
-        match self.handle.propose(identity, Command::LeaseGrant { id, ttl, is_chosen }).await? {
+        match self
+            .handle
+            .propose(identity, Command::LeaseGrant { id, ttl, is_chosen })
+            .await?
+        {
             (revision, Outcome::LeaseGranted { id, ttl }) => Ok((revision, id, ttl)),
             (_, other) => unreachable!("a lease grant was answered by {other:?}"),
         }
     }
 
-    /// Writes a key with a new lease of `ttl` seconds, if the key is as expected. Returns the store's revision, the granted TTL, and the
-    /// outcome.
+    /// Writes a key with a new lease of `ttl` seconds, if the key is as expected. Returns the
+    /// store's revision, the granted TTL, and the outcome.
     ///
     /// # Errors
     ///
@@ -70,7 +83,19 @@ impl Leases<'_> {
     ) -> Result<(Revision, i64, PutExpiringOutcome), Error> {
         let lease = self.plain(ttl)?;
         let ttl = lease.ttl;
-        match self.handle.run(identity, PutExpiring { key, value, lease, expect }).await? {
+        match self
+            .handle
+            .run(
+                identity,
+                PutExpiring {
+                    key,
+                    value,
+                    lease,
+                    expect,
+                },
+            )
+            .await?
+        {
             (_, PutExpiringOutcome::LeaseExists) => Err(Rejection::LeaseExists.into()),
             (revision, outcome) => Ok((revision, ttl, outcome)),
         }
@@ -94,23 +119,33 @@ impl Leases<'_> {
     ///
     /// [`Rejection::LeaseNotFound`]; see [`Error`].
     pub async fn revoke(self, identity: Identity, id: LeaseId) -> Result<Revision, Error> {
-        Ok(self.handle.propose(identity, Command::LeaseRevoke { id }).await?.0)
+        Ok(self
+            .handle
+            .propose(identity, Command::LeaseRevoke { id })
+            .await?
+            .0)
     }
 
-    /// Renews a lease for a client that has the right to do so. Returns its TTL in seconds, or `None` if the lease does not
-    /// [exist for](Self::exists_for) the client.
+    /// Renews a lease for a client that has the right to do so. Returns its TTL in seconds, or
+    /// `None` if the lease does not [exist for](Self::exists_for) the client.
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_renewal`](crate::AccessControl::permit_renewal); [`Unavailable`] when no leader answers in time.
-    /// [`Rejection::TooManyLeases`] if the lease belongs to another client, and the client has reached its own limit.
-    pub async fn keep_alive_for(self, identity: &Identity, id: LeaseId) -> Result<Option<i64>, Error> {
+    /// As [`AccessControl::permit_renewal`](crate::AccessControl::permit_renewal); [`Unavailable`]
+    /// when no leader answers in time. [`Rejection::TooManyLeases`] if the lease belongs to another
+    /// client, and the client has reached its own limit.
+    pub async fn keep_alive_for(
+        self,
+        identity: &Identity,
+        id: LeaseId,
+    ) -> Result<Option<i64>, Error> {
         let context = self.handle.context();
         if self.needs_charge(identity, id) {
             Box::pin(self.charge(identity, id)).await?;
         }
-        // The keeper checks no rights. So this member checks them, after it has confirmed that its state is current. While authentication is
-        // off here, it skips that confirmation, and the leader checks that authentication is still off.
+        // The keeper checks no rights. So this member checks them, after it has confirmed that its
+        // state is current. While authentication is off here, it skips that confirmation, and the
+        // leader checks that authentication is still off.
         let here = |keeper: KeeperHandle| async move {
             let checked_at = self.applied();
             match self.is_renewable(identity, id) {
@@ -121,9 +156,12 @@ impl Leases<'_> {
         let there = |leader| async move {
             let is_checked = self.handle.auth().is_enabled();
             if is_checked {
-                // This can take longer than a call to the leader. A member that is always a second behind must still renew.
+                // This can take longer than a call to the leader. A member that is always a second
+                // behind must still renew.
                 let deadline = Instant::now() + self.handle.inner().config.request_timeout();
-                Box::pin(context.consensus.read_index(deadline)).await.map_err(|_unconfirmed| NotLeading)?;
+                Box::pin(context.consensus.read_index(deadline))
+                    .await
+                    .map_err(|_unconfirmed| NotLeading)?;
                 if *context.consensus.leadership().borrow() != (Leadership::Follower { leader }) {
                     return Err(NotLeading);
                 }
@@ -131,14 +169,19 @@ impl Leases<'_> {
             let deadline = Instant::now() + self.handle.inner().config.election_timeout;
             let checked_at = is_checked.then(|| self.applied());
             match self.is_renewable(identity, id) {
-                Ok(true) => context.consensus.renew_lease(leader, id, checked_at, deadline).await.map(Ok),
+                Ok(true) => context
+                    .consensus
+                    .renew_lease(leader, id, checked_at, deadline)
+                    .await
+                    .map(Ok),
                 refused => Ok(refused.map(|_| None)),
             }
         };
         Ok(self.ask_authority(here, there).await??)
     }
 
-    /// Whether a client other than root would renew another client's lease that does not count towards its own limit yet.
+    /// Whether a client other than root would renew another client's lease that does not count
+    /// towards its own limit yet.
     #[must_use]
     pub fn needs_charge(self, identity: &Identity, id: LeaseId) -> bool {
         !identity.user.is_empty()
@@ -146,35 +189,59 @@ impl Leases<'_> {
             && !self.handle.is_root(identity)
     }
 
-    /// Makes another client's lease count towards the limit of a client that renews it. The command repeats the TTL. The renewal reports
-    /// refusals other than the limit.
+    /// Makes another client's lease count towards the limit of a client that renews it. The command
+    /// repeats the TTL. The renewal reports refusals other than the limit.
     async fn charge(self, identity: &Identity, id: LeaseId) -> Result<(), Error> {
         let is_renewable = self.is_renewable(identity, id) == Ok(true);
-        let Some(ttl) = self.handle.context().reader.lease_ttl(id).filter(|_| is_renewable) else { return Ok(()) };
-        match self.handle.propose(identity.clone(), Command::LeaseTtl { id, ttl }).await {
-            Ok(_) | Err(Error::Rejected(Rejection::LeaseNotFound | Rejection::PermissionDenied)) => Ok(()),
+        let Some(ttl) = self
+            .handle
+            .context()
+            .reader
+            .lease_ttl(id)
+            .filter(|_| is_renewable)
+        else {
+            return Ok(());
+        };
+        match self
+            .handle
+            .propose(identity.clone(), Command::LeaseTtl { id, ttl })
+            .await
+        {
+            Ok(_)
+            | Err(Error::Rejected(Rejection::LeaseNotFound | Rejection::PermissionDenied)) => {
+                Ok(())
+            }
             Err(error) => Err(error),
         }
     }
 
-    /// The index that this member has applied. Read it before the check of the rights, and pass it as [`checked_at`](consensus::LeaseAuthority).
+    /// The index that this member has applied. Read it before the check of the rights, and pass it
+    /// as [`checked_at`](consensus::LeaseAuthority).
     fn applied(self) -> LogIndex {
-        self.handle.context().reader.applied().map(|applied| applied.index).unwrap_or_default()
+        self.handle
+            .context()
+            .reader
+            .applied()
+            .map(|applied| applied.index)
+            .unwrap_or_default()
     }
 
-    /// Calls `look` if the local state has a lease. Calls it again if another lease took the id meanwhile, because its reads may have seen both.
+    /// Calls `look` if the local state has a lease. Calls it again if another lease took the id
+    /// meanwhile, because its reads may have seen both.
     pub(crate) fn look_at<T>(self, id: LeaseId, look: impl Fn() -> Option<T>) -> Option<T> {
         let reader = &self.handle.context().reader;
         loop {
-            let (granted_at, seen) = (reader.lease_granted_at(id)?, look());
+            let granted_at = reader.lease_granted_at(id)?;
+            let seen = look();
             if reader.lease_granted_at(id) == Some(granted_at) {
                 return seen;
             }
         }
     }
 
-    /// Checks a renewal by the local state. Returns false if the lease does not exist for the client, whatever its rights: an error would end
-    /// its stream of keepalives. Without authentication the state may be old, so the leader decides whether the lease exists.
+    /// Checks a renewal by the local state. Returns false if the lease does not exist for the
+    /// client, whatever its rights: an error would end its stream of keepalives. Without
+    /// authentication the state may be old, so the leader decides whether the lease exists.
     fn is_renewable(self, identity: &Identity, id: LeaseId) -> Result<bool, Rejection> {
         let auth = self.handle.auth();
         // A waiting request renews long after its token was checked.
@@ -193,21 +260,26 @@ impl Leases<'_> {
         self.handle.context().reader.is_foreign(id, identity)
     }
 
-    /// Whether the local state has a lease, and the lease is not [foreign](state::Reader::is_foreign) to the client.
+    /// Whether the local state has a lease, and the lease is not
+    /// [foreign](state::Reader::is_foreign) to the client.
     #[must_use]
     pub fn exists_for(self, identity: &Identity, id: LeaseId) -> bool {
         let reader = &self.handle.context().reader;
         reader.has_lease(id) && !reader.is_foreign(id, identity)
     }
 
-    /// Changes the TTL of a lease, and renews it. The TTL, in seconds, is raised to the minimum that outlives an election.
+    /// Changes the TTL of a lease, and renews it. The TTL, in seconds, is raised to the minimum
+    /// that outlives an election.
     ///
     /// # Errors
     ///
     /// [`Rejection::LeaseTtlTooLarge`], [`Rejection::LeaseNotFound`]; see [`Error`].
     pub async fn change_ttl(self, identity: Identity, id: LeaseId, ttl: i64) -> Result<(), Error> {
         let ttl = self.granted_ttl(ttl)?;
-        self.handle.propose(identity, Command::LeaseTtl { id, ttl }).await.map(drop)
+        self.handle
+            .propose(identity, Command::LeaseTtl { id, ttl })
+            .await
+            .map(drop)
     }
 
     /// Returns a lease in the local state, or `None` if it does not exist.
@@ -216,18 +288,30 @@ impl Leases<'_> {
         self.handle.context().reader.lease(id)
     }
 
-    /// Returns the keys attached to a lease in the local state, in byte order. A missing lease has none.
+    /// Returns the keys attached to a lease in the local state, in byte order. A missing lease has
+    /// none.
     #[must_use]
     pub fn keys(self, id: LeaseId) -> Vec<Bytes> {
-        self.handle.context().reader.look_at_lease_keys(id, copied).unwrap_or_default()
+        self.handle
+            .context()
+            .reader
+            .look_at_lease_keys(id, copied)
+            .unwrap_or_default()
     }
 
     /// Whether a key that begins with `prefix` is attached to a lease in the local state.
     #[must_use]
     pub fn has_key_below(self, id: LeaseId, prefix: &Bytes) -> bool {
-        let is_below =
-            |keys: &BTreeSet<Bytes>| keys.range::<Bytes, _>(prefix..).next().is_some_and(|key| key.starts_with(prefix));
-        self.handle.context().reader.look_at_lease_keys(id, is_below).unwrap_or_default()
+        let is_below = |keys: &BTreeSet<Bytes>| {
+            keys.range::<Bytes, _>(prefix..)
+                .next()
+                .is_some_and(|key| key.starts_with(prefix))
+        };
+        self.handle
+            .context()
+            .reader
+            .look_at_lease_keys(id, is_below)
+            .unwrap_or_default()
     }
 
     /// Whether the local state has a lease.
@@ -239,17 +323,27 @@ impl Leases<'_> {
     /// Returns the TTL of a lease in seconds from the local state, if the client may read it.
     #[must_use]
     pub fn ttl_for(self, identity: &Identity, id: LeaseId) -> Option<i64> {
-        self.look_at(id, || self.permit_ttl(identity, id).ok().and(self.handle.context().reader.lease_ttl(id)))
+        self.look_at(id, || {
+            self.permit_ttl(identity, id)
+                .ok()
+                .and(self.handle.context().reader.lease_ttl(id))
+        })
     }
 
-    /// Returns the TTL of a key's lease in seconds from the local state, if the key is still attached to that lease.
+    /// Returns the TTL of a key's lease in seconds from the local state, if the key is still
+    /// attached to that lease.
     #[must_use]
     pub fn ttl_of_key(self, kv: &KeyValue) -> Option<i64> {
         let reader = &self.handle.context().reader;
-        self.look_at(kv.lease, || reader.lease_ttl(kv.lease).filter(|_| reader.is_attached(kv.lease, &kv.key)))
+        self.look_at(kv.lease, || {
+            reader
+                .lease_ttl(kv.lease)
+                .filter(|_| reader.is_attached(kv.lease, &kv.key))
+        })
     }
 
-    /// Returns the remaining life of a key's lease, if the key is still attached to that lease in the local state.
+    /// Returns the remaining life of a key's lease, if the key is still attached to that lease in
+    /// the local state.
     ///
     /// # Errors
     ///
@@ -260,23 +354,43 @@ impl Leases<'_> {
             return Ok(None);
         }
         let (namespace, _) = namespace_of(&kv.key).unwrap_or_default();
-        Ok(self.lives(namespace, &[kv.lease], checked_at).await?.pop().flatten())
+        Ok(self
+            .lives(namespace, &[kv.lease], checked_at)
+            .await?
+            .pop()
+            .flatten())
     }
 
-    /// Returns the remaining lives of several leases, in their order. A life is `None` if its lease does not exist, or if the client
-    /// may not read it.
+    /// Returns the remaining lives of several leases, in their order. A life is `None` if its lease
+    /// does not exist, or if the client may not read it.
     ///
     /// # Errors
     ///
     /// [`Unavailable`] when no leader answers in time.
-    pub async fn lives_for(self, identity: &Identity, ids: &[LeaseId]) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
+    pub async fn lives_for(
+        self,
+        identity: &Identity,
+        ids: &[LeaseId],
+    ) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
         self.handle.confirm_reads().await?;
         let checked_at = self.applied();
-        let permitted = |id: &LeaseId| if self.permit_ttl(identity, *id).is_ok() { *id } else { LeaseId::NONE };
-        self.lives(identity.tenant().as_bytes(), &ids.iter().map(permitted).collect::<Vec<_>>(), checked_at).await
+        let permitted = |id: &LeaseId| {
+            if self.permit_ttl(identity, *id).is_ok() {
+                *id
+            } else {
+                LeaseId::NONE
+            }
+        };
+        self.lives(
+            identity.tenant().as_bytes(),
+            &ids.iter().map(permitted).collect::<Vec<_>>(),
+            checked_at,
+        )
+        .await
     }
 
-    /// Asks for the remaining lives of leases by the leader's clock. The call counts for a `tenant`, or for the namespace of a key.
+    /// Asks for the remaining lives of leases by the leader's clock. The call counts for a
+    /// `tenant`, or for the namespace of a key.
     async fn lives(
         self,
         tenant: &[u8],
@@ -284,16 +398,24 @@ impl Leases<'_> {
         checked_at: LogIndex,
     ) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
         let consensus = &self.handle.context().consensus;
-        let here = |keeper: KeeperHandle| async move { keeper.lives(ids.to_vec(), Some(checked_at)).await };
+        let here = |keeper: KeeperHandle| async move {
+            keeper.lives(ids.to_vec(), Some(checked_at)).await
+        };
         let there = |leader| {
-            let (inner, consensus, ids) = (self.handle.inner(), consensus.clone(), ids.to_vec());
-            let (calls, timeout) = (inner.life_calls.of(tenant), inner.config.election_timeout);
+            let inner = self.handle.inner();
+            let consensus = consensus.clone();
+            let ids = ids.to_vec();
+            let calls = inner.life_calls.of(tenant);
+            let timeout = inner.config.election_timeout;
             in_own_task(async move {
                 let permit = calls.acquire_owned().await;
-                // Many cancelled calls would close the connection to the leader, which all clients need.
+                // Many cancelled calls would close the connection to the leader, which all clients
+                // need.
                 uncancelled(async move {
                     let _permit = permit;
-                    consensus.lease_lives(leader, ids, checked_at, Instant::now() + timeout).await
+                    consensus
+                        .lease_lives(leader, ids, checked_at, Instant::now() + timeout)
+                        .await
                 })
                 .await
             })
@@ -301,13 +423,14 @@ impl Leases<'_> {
         self.ask_authority(here, there).await
     }
 
-    /// Remaining life of a lease, and the keys attached to it if `with_keys`; `None` when there is no such lease, or when it is
-    /// another client's lease without keys.
+    /// Remaining life of a lease, and the keys attached to it if `with_keys`; `None` when there is
+    /// no such lease, or when it is another client's lease without keys.
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_read`](crate::AccessControl::permit_read) for a client that asks for keys and may not read all of them.
-    /// [`Rejection::PermissionDenied`] for another client that may neither renew the lease nor read one of its keys. See [`Error`].
+    /// As [`AccessControl::permit_read`](crate::AccessControl::permit_read) for a client that asks
+    /// for keys and may not read all of them. [`Rejection::PermissionDenied`] for another client
+    /// that may neither renew the lease nor read one of its keys. See [`Error`].
     pub async fn time_to_live(
         self,
         identity: &Identity,
@@ -316,15 +439,30 @@ impl Leases<'_> {
     ) -> Result<Option<(LeaseLife, Vec<Bytes>)>, Error> {
         self.handle.confirm_reads().await?;
         let checked_at = self.applied();
-        let Some(keys) = self.keys_for(identity, id, with_keys)? else { return Ok(None) };
-        Ok(self.lives(identity.tenant().as_bytes(), &[id], checked_at).await?.pop().flatten().map(|life| (life, keys)))
+        let Some(keys) = self.keys_for(identity, id, with_keys)? else {
+            return Ok(None);
+        };
+        Ok(self
+            .lives(identity.tenant().as_bytes(), &[id], checked_at)
+            .await?
+            .pop()
+            .flatten()
+            .map(|life| (life, keys)))
     }
 
     /// The local part of [`Self::time_to_live`]: the check, and the keys.
-    fn keys_for(self, identity: &Identity, id: LeaseId, with_keys: bool) -> Result<Option<Vec<Bytes>>, Rejection> {
+    fn keys_for(
+        self,
+        identity: &Identity,
+        id: LeaseId,
+        with_keys: bool,
+    ) -> Result<Option<Vec<Bytes>>, Rejection> {
         let reader = &self.handle.context().reader;
-        let Some(is_empty) = reader.look_at_lease_keys(id, BTreeSet::is_empty) else { return Ok(None) };
-        // Clients of etcd read a key and then the TTL of its lease. If the key is gone by then, they expect an ended lease, not a refusal.
+        let Some(is_empty) = reader.look_at_lease_keys(id, BTreeSet::is_empty) else {
+            return Ok(None);
+        };
+        // Clients of etcd read a key and then the TTL of its lease. If the key is gone by then,
+        // they expect an ended lease, not a refusal.
         if is_empty && self.permit_ttl(identity, id) == Err(Rejection::PermissionDenied) {
             return Ok(None);
         }
@@ -333,34 +471,58 @@ impl Leases<'_> {
         }
         let auth = self.handle.auth().current();
         let rights = auth.present_rights(identity)?;
-        let keys =
-            reader.look_at_lease_keys(id, |keys| may_list_keys(rights, id, keys).map(|()| copied(keys))).transpose()?;
+        let keys = reader
+            .look_at_lease_keys(id, |keys| {
+                may_list_keys(rights, id, keys).map(|()| copied(keys))
+            })
+            .transpose()?;
         // The last key may have gone since the check.
-        Ok(keys.filter(|keys| !keys.is_empty() || self.permit_ttl(identity, id) != Err(Rejection::PermissionDenied)))
+        Ok(keys.filter(|keys| {
+            !keys.is_empty() || self.permit_ttl(identity, id) != Err(Rejection::PermissionDenied)
+        }))
     }
 
     /// Checks that a client may read the TTL of a lease, by the local state.
     ///
     /// # Errors
     ///
-    /// [`Rejection::PermissionDenied`] if the lease has an owner, and the client may neither renew it nor read one of its keys.
+    /// [`Rejection::PermissionDenied`] if the lease has an owner, and the client may neither renew
+    /// it nor read one of its keys.
     fn permit_ttl(self, identity: &Identity, id: LeaseId) -> Result<(), Rejection> {
         let auth = self.handle.auth().current();
         let rights = auth.present_rights(identity)?;
-        let is_hidden = |keys: &BTreeSet<Bytes>| keys.is_empty() || rights.may_with_any(Right::Read, keys).is_err();
+        let is_hidden = |keys: &BTreeSet<Bytes>| {
+            keys.is_empty() || rights.may_with_any(Right::Read, keys).is_err()
+        };
         let needs_renewal = !rights.is_all()
-            && self.handle.context().reader.look_at_lease_keys(id, is_hidden).unwrap_or_default()
+            && self
+                .handle
+                .context()
+                .reader
+                .look_at_lease_keys(id, is_hidden)
+                .unwrap_or_default()
             && self.info(id).is_some_and(|lease| !lease.owner.is_empty());
-        if needs_renewal { self.handle.auth().permit_renewal(identity, id) } else { Ok(()) }
+        if needs_renewal {
+            self.handle.auth().permit_renewal(identity, id)
+        } else {
+            Ok(())
+        }
     }
 
     /// All leases in the local state, in no particular order.
     #[must_use]
     pub fn list(self) -> Vec<LeaseId> {
-        self.handle.context().reader.leases().into_iter().map(|(id, ..)| id).collect()
+        self.handle
+            .context()
+            .reader
+            .leases()
+            .into_iter()
+            .map(|(id, ..)| id)
+            .collect()
     }
 
-    /// Asks the leader's keeper: this member's own, or another one over the network. `there` waits for the leader for at most an election timeout.
+    /// Asks the leader's keeper: this member's own, or another one over the network. `there` waits
+    /// for the leader for at most an election timeout.
     async fn ask_authority<T, Here, There>(
         self,
         here: impl Fn(KeeperHandle) -> Here,
@@ -371,25 +533,35 @@ impl Leases<'_> {
         There: Future<Output = Result<T, NotLeading>>,
     {
         let deadline = Instant::now() + self.handle.inner().config.request_timeout();
-        let (mut leadership, mut leading) =
-            (self.handle.context().consensus.leadership(), self.handle.inner().keeper.leading());
+        let mut leadership = self.handle.context().consensus.leadership();
+        let mut leading = self.handle.inner().keeper.leading();
         loop {
             let known = *leadership.borrow_and_update();
             leading.mark_unchanged();
             let asked = async {
                 match known {
-                    Leadership::Follower { leader } => there(leader).await.map_err(Unavailable::from),
+                    Leadership::Follower { leader } => {
+                        there(leader).await.map_err(Unavailable::from)
+                    }
                     Leadership::Leader { .. } => {
-                        self.handle.context().consensus.ask_as_leader(|| here(self.handle.inner().keeper.clone())).await
+                        self.handle
+                            .context()
+                            .consensus
+                            .ask_as_leader(|| here(self.handle.inner().keeper.clone()))
+                            .await
                     }
                     Leadership::None => Err(Unavailable::NoLeader),
                 }
             };
-            match timeout_at(deadline, asked).await.map_err(|_elapsed| Unavailable::Timeout)? {
+            match timeout_at(deadline, asked)
+                .await
+                .map_err(|_elapsed| Unavailable::Timeout)?
+            {
                 Err(Unavailable::NoLeader) if Instant::now() < deadline => {}
                 answer => return answer,
             }
-            // The keeper follows a change of leadership shortly after the consensus. A quorum can also return without such a change.
+            // The keeper follows a change of leadership shortly after the consensus. A quorum can
+            // also return without such a change.
             tokio::select! {
                 biased;
                 changed = leadership.changed() => changed.map_err(|_stopped| Unavailable::Stopped)?,
@@ -399,13 +571,18 @@ impl Leases<'_> {
         }
     }
 
-    /// Returns a new lease for one loan or one delay, with a TTL of `ttl` seconds, raised to the minimum that outlives an election.
+    /// Returns a new lease for one loan or one delay, with a TTL of `ttl` seconds, raised to the
+    /// minimum that outlives an election.
     ///
     /// # Errors
     ///
     /// [`model::Rejection::LeaseTtlTooLarge`].
     pub fn plain(self, ttl: i64) -> Result<OpenSession, Error> {
-        Ok(OpenSession { lease: self.new_id(), ttl: self.granted_ttl(ttl)?, record: None })
+        Ok(OpenSession {
+            lease: self.new_id(),
+            ttl: self.granted_ttl(ttl)?,
+            record: None,
+        })
     }
 }
 

@@ -1,11 +1,14 @@
 //! The revocations of expired leases that are in progress.
 //!
-//! All writes wait while a lease with much data ends. So such *long* revocations run one after the other, with a pause between two. They wait
-//! in a line of their own, and delay no short one: the lock of another client may depend on it.
+//! All writes wait while a lease with much data ends. So such *long* revocations run one after the
+//! other, with a pause between two. They wait in a line of their own, and delay no short one: the
+//! lock of another client may depend on it.
 //!
-//! Many *medium* revocations in a row would delay writes as much. They have a third line, in which several run together, also with pauses.
+//! Many *medium* revocations in a row would delay writes as much. They have a third line, in which
+//! several run together, also with pauses.
 //!
-//! A tenant enters each of these two lines with only as many leases as can run together. So the tenants take turns.
+//! A tenant enters each of these two lines with only as many leases as can run together. So the
+//! tenants take turns.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -24,13 +27,15 @@ use crate::error::Error;
 use crate::keyed_semaphore::KeyedSemaphore;
 use crate::long_requests::pause_after;
 
-/// Maximum number of concurrent short revocations (etcd's figure). More would delay the requests of clients after an election.
+/// Maximum number of concurrent short revocations (etcd's figure). More would delay the requests of
+/// clients after an election.
 const SHORT_MAX: usize = 16;
 
 /// Maximum [weight](state::DataSize::weight) of all concurrent medium revocations.
 const MEDIUM_WEIGHT_MAX: u32 = 1_000;
 
-/// Weight of the leases that the keeper weighs between two pauses. That takes up to 10 ms, and all keepalives wait meanwhile.
+/// Weight of the leases that the keeper weighs between two pauses. That takes up to 10 ms, and all
+/// keepalives wait meanwhile.
 const WEIGHED_MAX: u32 = 5 * MEDIUM_WEIGHT_MAX;
 
 /// Duration of such a pause.
@@ -48,7 +53,8 @@ pub(crate) struct Revocations {
     long: Line,
     /// Dropping one of these ends the wait of a revocation for its turn.
     waits: BTreeMap<LeaseId, oneshot::Sender<()>>,
-    /// Weight of the medium leases since the last pause. A long lease counts as the largest medium one.
+    /// Weight of the medium leases since the last pause. A long lease counts as the largest medium
+    /// one.
     weighed: u32,
     pause_end: Option<Instant>,
 }
@@ -90,7 +96,8 @@ impl Revocations {
         self.pause_end = self.pause_end.filter(|end| now < *end);
     }
 
-    /// Counts a lease that the keeper has weighed. The lines take any number of leases, so only a pause interrupts this work.
+    /// Counts a lease that the keeper has weighed. The lines take any number of leases, so only a
+    /// pause interrupts this work.
     fn count_weighed(&mut self, weight: u32) {
         self.weighed += weight;
         if self.weighed >= WEIGHED_MAX {
@@ -98,7 +105,11 @@ impl Revocations {
         }
     }
 
-    pub(crate) fn add_short(&mut self, id: LeaseId, revoke: impl Future<Output = Result<(), Error>> + Send + 'static) {
+    pub(crate) fn add_short(
+        &mut self,
+        id: LeaseId,
+        revoke: impl Future<Output = Result<(), Error>> + Send + 'static,
+    ) {
         self.short.push(Box::pin(async move { (id, revoke.await) }));
     }
 
@@ -110,13 +121,16 @@ impl Revocations {
         weight: i64,
         revoke: impl Future<Output = Result<(), Error>> + Send + 'static,
     ) {
-        let weight = u32::try_from(weight).unwrap_or(u32::MAX).min(MEDIUM_WEIGHT_MAX);
+        let weight = u32::try_from(weight)
+            .unwrap_or(u32::MAX)
+            .min(MEDIUM_WEIGHT_MAX);
         self.count_weighed(weight);
         let turn = self.medium.turn(tenant, weight);
         self.add_paced(id, turn, revoke, ready(()));
     }
 
-    /// Adds a long revocation. The next one waits for `flushed`: if it filled a memtable during a flush, all writes would wait for the disk.
+    /// Adds a long revocation. The next one waits for `flushed`: if it filled a memtable during a
+    /// flush, all writes would wait for the disk.
     pub(crate) fn add_long(
         &mut self,
         tenant: &Bytes,
@@ -153,7 +167,8 @@ impl Revocations {
         }));
     }
 
-    /// Cancels the revocation of a lease that has ended, if it waits for its turn. A new lease can get the same id.
+    /// Cancels the revocation of a lease that has ended, if it waits for its turn. A new lease can
+    /// get the same id.
     pub(crate) fn cancel(&mut self, id: LeaseId) {
         self.waits.remove(&id);
     }
@@ -166,13 +181,22 @@ impl Revocations {
 
 impl Line {
     fn new(permits: usize) -> Self {
-        Self { tenants: KeyedSemaphore::new(permits), all: Arc::new(Semaphore::new(permits)) }
+        Self {
+            tenants: KeyedSemaphore::new(permits),
+            all: Arc::new(Semaphore::new(permits)),
+        }
     }
 
     /// Waits for the permits of a tenant, and then for those of the line.
     fn turn(&self, tenant: &Bytes, permits: u32) -> impl Future<Output = Turn> + use<> {
-        let (own, all) = (self.tenants.of(tenant), Arc::clone(&self.all));
-        async move { Ok([own.acquire_many_owned(permits).await?, all.acquire_many_owned(permits).await?]) }
+        let own = self.tenants.of(tenant);
+        let all = Arc::clone(&self.all);
+        async move {
+            Ok([
+                own.acquire_many_owned(permits).await?,
+                all.acquire_many_owned(permits).await?,
+            ])
+        }
     }
 }
 
@@ -196,7 +220,10 @@ mod tests {
         assert!(revocations.has_room());
         let short = LeaseId::new(101);
         revocations.add_short(short, ready(Ok(())));
-        assert_eq!(revocations.ended().now_or_never(), Some(Some((short, Ok(())))));
+        assert_eq!(
+            revocations.ended().now_or_never(),
+            Some(Some((short, Ok(()))))
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -208,14 +235,19 @@ mod tests {
         revocations.add_medium(&Bytes::new(), LeaseId::new(3), half, ready(Ok(())));
         assert_eq!(revocations.ended().await, Some((LeaseId::new(3), Ok(()))));
         revocations.add_medium(&Bytes::new(), LeaseId::new(4), half + 1, ready(Ok(())));
-        assert!(timeout(STORE_WAIT_MAX, revocations.ended()).await.is_err(), "it waits for its turn");
+        assert!(
+            timeout(STORE_WAIT_MAX, revocations.ended()).await.is_err(),
+            "it waits for its turn"
+        );
         assert!(revocations.has_room());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_long_revocation_waits_for_the_flush_of_the_last_one_but_not_forever() {
-        let (mut revocations, begun) = (Revocations::new(), Instant::now());
-        let (first, second) = (LeaseId::new(1), LeaseId::new(2));
+        let mut revocations = Revocations::new();
+        let begun = Instant::now();
+        let first = LeaseId::new(1);
+        let second = LeaseId::new(2);
         revocations.add_long(&Bytes::new(), first, ready(Ok(())), pending());
         revocations.add_long(&Bytes::new(), second, ready(Ok(())), ready(()));
         assert_eq!(revocations.ended().await, Some((first, Ok(()))));
@@ -225,11 +257,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_revocation_that_waits_for_its_turn_ends_with_its_lease() {
-        let (mut revocations, ended) = (Revocations::new(), LeaseId::new(2));
+        let mut revocations = Revocations::new();
+        let ended = LeaseId::new(2);
         revocations.add_long(&Bytes::new(), LeaseId::new(1), pending(), ready(()));
         revocations.add_long(&Bytes::new(), ended, ready(Ok(())), ready(()));
         revocations.cancel(ended);
-        assert_eq!(revocations.ended().await, Some((ended, Err(Rejection::LeaseNotFound.into()))));
+        assert_eq!(
+            revocations.ended().await,
+            Some((ended, Err(Rejection::LeaseNotFound.into())))
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -237,7 +273,8 @@ mod tests {
         for is_long in [false, true] {
             let mut revocations = Revocations::new();
             for id in 1..=10 {
-                let (tenant, id) = (Bytes::from(if id < 10 { "busy" } else { "other" }), LeaseId::new(id));
+                let tenant = Bytes::from(if id < 10 { "busy" } else { "other" });
+                let id = LeaseId::new(id);
                 let revoke = async {
                     sleep(Duration::from_millis(10)).await;
                     Ok(())

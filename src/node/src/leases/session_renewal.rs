@@ -10,12 +10,12 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::error::Error;
 use crate::sub_handles::Sessions;
 
-/// Time after which a wait begins to renew its session. Shorter waits renew nothing, because otherwise each hand-over
-/// of a busy lock would cost a renewal.
+/// Time after which a wait begins to renew its session. Shorter waits renew nothing, because
+/// otherwise each hand-over of a busy lock would cost a renewal.
 const FIRST_AFTER: Duration = Duration::from_millis(200);
 
-/// Duration after which a wait renews the session once more before the answer, so that the client gets it with its full
-/// TTL.
+/// Duration after which a wait renews the session once more before the answer, so that the client
+/// gets it with its full TTL.
 const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// Number of renewals within the TTL of a session: two may be lost.
@@ -25,12 +25,18 @@ const RENEWALS_PER_TTL: u32 = 3;
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Sessions<'_> {
-    /// Waits for `wait`, and renews a session meanwhile, as long as the caller has the right to do so.
+    /// Waits for `wait`, and renews a session meanwhile, as long as the caller has the right to do
+    /// so.
     ///
     /// # Cancel safety
     ///
     /// That of `wait`.
-    pub async fn while_renewing<T>(self, identity: &Identity, lease: LeaseId, wait: impl Future<Output = T>) -> T {
+    pub async fn while_renewing<T>(
+        self,
+        identity: &Identity,
+        lease: LeaseId,
+        wait: impl Future<Output = T>,
+    ) -> T {
         if self.handle.auth().permit_renewal(identity, lease).is_err() {
             return wait.await;
         }
@@ -42,7 +48,11 @@ impl Sessions<'_> {
         };
         if begun.elapsed() >= LONG_WAIT {
             // If this fails, the session has only a part of its TTL left.
-            let _ = timeout(LONG_WAIT, Box::pin(self.handle.leases().keep_alive_for(identity, lease))).await;
+            let _ = timeout(
+                LONG_WAIT,
+                Box::pin(self.handle.leases().keep_alive_for(identity, lease)),
+            )
+            .await;
         }
         answer
     }
@@ -53,7 +63,9 @@ impl Sessions<'_> {
             sleep(pause).await;
             // On the heap, and only during the renewal, because many requests wait.
             pause = match Box::pin(self.handle.leases().keep_alive_for(identity, lease)).await {
-                Ok(Some(ttl)) => Duration::from_secs(u64::try_from(ttl).unwrap_or(1).max(1)) / RENEWALS_PER_TTL,
+                Ok(Some(ttl)) => {
+                    Duration::from_secs(u64::try_from(ttl).unwrap_or(1).max(1)) / RENEWALS_PER_TTL
+                }
                 Ok(None) | Err(Error::Rejected(_)) => return pending().await,
                 Err(_unavailable) => RETRY_INTERVAL,
             };

@@ -1,4 +1,5 @@
-//! Sessions: opening, finding and following them. A session is a lease with a record that describes it.
+//! Sessions: opening, finding and following them. A session is a lease with a record that describes
+//! it.
 
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection};
@@ -25,14 +26,33 @@ impl Sessions<'_> {
         record_prefix: Bytes,
         record: Bytes,
     ) -> Result<Session, Error> {
-        let open = self.to_open(id.unwrap_or_else(|| self.handle.leases().new_id()), ttl, &record_prefix, record)?;
+        let open = self.to_open(
+            id.unwrap_or_else(|| self.handle.leases().new_id()),
+            ttl,
+            &record_prefix,
+            record,
+        )?;
         let opened = match id {
-            Some(_) => self.handle.run(identity, OpenChosenSession { open }).await?,
+            Some(_) => {
+                self.handle
+                    .run(identity, OpenChosenSession { open })
+                    .await?
+            }
             None => self.handle.run(identity, open).await?,
         };
         match opened {
-            (revision, SessionOutcome::Opened { lease, ttl }) => Ok(Session { lease, ttl, revision, is_new: true }),
-            (revision, SessionOutcome::Conflict { lease, ttl }) => Ok(Session { lease, ttl, revision, is_new: false }),
+            (revision, SessionOutcome::Opened { lease, ttl }) => Ok(Session {
+                lease,
+                ttl,
+                revision,
+                is_new: true,
+            }),
+            (revision, SessionOutcome::Conflict { lease, ttl }) => Ok(Session {
+                lease,
+                ttl,
+                revision,
+                is_new: false,
+            }),
         }
     }
 
@@ -43,11 +63,19 @@ impl Sessions<'_> {
         record_prefix: &Bytes,
         value: Bytes,
     ) -> Result<OpenSession, Error> {
-        let record = SessionRecord { key: contender_key(record_prefix, lease), value };
-        Ok(OpenSession { lease, ttl: self.handle.leases().granted_ttl(ttl)?, record: Some(record) })
+        let record = SessionRecord {
+            key: contender_key(record_prefix, lease),
+            value,
+        };
+        Ok(OpenSession {
+            lease,
+            ttl: self.handle.leases().granted_ttl(ttl)?,
+            record: Some(record),
+        })
     }
 
-    /// Whether the session of a lease is open. Its record must be this key, and be attached to this lease.
+    /// Whether the session of a lease is open. Its record must be this key, and be attached to this
+    /// lease.
     ///
     /// # Errors
     ///
@@ -81,7 +109,8 @@ impl Sessions<'_> {
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_renewal`](crate::AccessControl::permit_renewal), also for the subject of an access token that no longer allows anything there; see [`Error`].
+    /// As [`AccessControl::permit_renewal`](crate::AccessControl::permit_renewal), also for the
+    /// subject of an access token that no longer allows anything there; see [`Error`].
     pub async fn find_to_close(
         self,
         identity: &Identity,
@@ -92,13 +121,15 @@ impl Sessions<'_> {
         let auth = self.handle.auth();
         let find = || {
             // Also for a missing session, so that the answer does not show the namespace of an id.
-            auth.current().present_rights(identity)?.may_take_part(record)?;
+            auth.current()
+                .present_rights(identity)?
+                .may_take_part(record)?;
             // The session may have ended while this member caught up.
             let leases = self.handle.leases();
             let check = || {
-                let info = leases
-                    .info(lease)
-                    .filter(|_| is_open && self.handle.context().reader.is_attached(lease, record))?;
+                let info = leases.info(lease).filter(|_| {
+                    is_open && self.handle.context().reader.is_attached(lease, record)
+                })?;
                 Some(auth.permit_renewal(identity, lease).map(|()| info))
             };
             leases.look_at(lease, check).transpose()
@@ -106,20 +137,31 @@ impl Sessions<'_> {
         Ok(auth.with_catch_up(identity, find).await?)
     }
 
-    /// Reads the record of a session. A key with its name on another lease does not count. An owner that may renew its session needs no right to
-    /// read the key.
+    /// Reads the record of a session. A key with its name on another lease does not count. An owner
+    /// that may renew its session needs no right to read the key.
     ///
     /// # Errors
     ///
     /// See [`Error`].
-    pub async fn record(self, identity: &Identity, lease: LeaseId, key: Bytes) -> Result<Option<KeyValue>, Error> {
+    pub async fn record(
+        self,
+        identity: &Identity,
+        lease: LeaseId,
+        key: Bytes,
+    ) -> Result<Option<KeyValue>, Error> {
         let request = RangeRequest::new(KeyRange::Single(key.clone()));
         let mut read = match self.handle.range(identity, request.clone()).await {
             Err(Error::Rejected(Rejection::PermissionDenied)) => {
-                let (auth, reader) = (self.handle.auth(), &self.handle.context().reader);
-                auth.current().present_rights(identity)?.may_take_part(&key)?;
+                let auth = self.handle.auth();
+                let reader = &self.handle.context().reader;
+                auth.current()
+                    .present_rights(identity)?
+                    .may_take_part(&key)?;
                 let read = reader.range(&request)?;
-                let Some(info) = reader.lease(lease).filter(|_| reader.is_attached(lease, &key)) else {
+                let Some(info) = reader
+                    .lease(lease)
+                    .filter(|_| reader.is_attached(lease, &key))
+                else {
                     return Ok(None);
                 };
                 auth.permit_renewal(identity, lease)?;
@@ -151,9 +193,16 @@ impl Sessions<'_> {
     pub fn of_request(self, session: SessionRequest) -> Result<recipes::Session, Error> {
         Ok(match session {
             SessionRequest::Existing(lease) => recipes::Session::Existing(lease),
-            SessionRequest::New { ttl, record_prefix, record } => {
-                recipes::Session::New(self.to_open(self.handle.leases().new_id(), ttl, &record_prefix, record)?)
-            }
+            SessionRequest::New {
+                ttl,
+                record_prefix,
+                record,
+            } => recipes::Session::New(self.to_open(
+                self.handle.leases().new_id(),
+                ttl,
+                &record_prefix,
+                record,
+            )?),
         })
     }
 }

@@ -1,14 +1,16 @@
 //! Remaining lives of all leases, by this member's monotonic clock. The caller passes the time.
 //!
-//! Invariants: a lease is in `deadlines` if and only if its clock runs, which is while this member leads and no revocation is under way. A lease
-//! can live too long, but never too short.
+//! Invariants: a lease is in `deadlines` if and only if its clock runs, which is while this member
+//! leads and no revocation is under way. A lease can live too long, but never too short.
 //!
-//! The tenants of expired leases take turns, so the leases of one tenant do not delay the failover of another.
+//! The tenants of expired leases take turns, so the leases of one tenant do not delay the failover
+//! of another.
 //!
-//! Renewals are not in the log, so a new leader gives every lease its full life and a grace. That alone would make an abandoned lease immortal.
-//! So the leader notes the remaining life of such a lease in the log (a *checkpoint*). From the moment when a member has applied it, the lease
-//! ends by that member's clock too, whichever member leads, until a renewal has voided the checkpoint in the log. `checkpoint_pace` decides when
-//! a lease gets one.
+//! Renewals are not in the log, so a new leader gives every lease its full life and a grace. That
+//! alone would make an abandoned lease immortal. So the leader notes the remaining life of such a
+//! lease in the log (a *checkpoint*). From the moment when a member has applied it, the lease ends
+//! by that member's clock too, whichever member leads, until a renewal has voided the checkpoint in
+//! the log. `checkpoint_pace` decides when a lease gets one.
 //!
 //! The existence of a lease is a replicated fact of `state`; this table follows it.
 
@@ -22,7 +24,8 @@ use tokio::time::Instant;
 use crate::coordination::turns::Turns;
 use crate::leases::checkpoint_pace::{CheckpointPace, again_after};
 
-/// Number of leases above which a leader spreads their ends when it starts their clocks, so that they do not all end at once.
+/// Number of leases above which a leader spreads their ends when it starts their clocks, so that
+/// they do not all end at once.
 const SPREAD_ABOVE: usize = 1000;
 
 /// Number of leases of one tenant that may end in each second after such a start (etcd's figure).
@@ -36,8 +39,8 @@ const QUEUED_AT_ONCE: usize = 128;
 pub(crate) enum Renewal {
     /// The lease lives for this many seconds from now.
     Renewed { ttl: i64 },
-    /// The lease lives for this many seconds by this table, but the log has, or may have, a checkpoint with less time. Answer after the log has
-    /// voided that checkpoint.
+    /// The lease lives for this many seconds by this table, but the log has, or may have, a
+    /// checkpoint with less time. Answer after the log has voided that checkpoint.
     Checkpointed { ttl: i64 },
     /// The lease has expired and its revocation is in progress. Ask again until that was applied.
     Ending,
@@ -53,11 +56,13 @@ struct Lease {
     /// Whether a checkpoint of it was proposed and has no known outcome.
     in_flight: bool,
     deadline: Option<Instant>,
-    /// Remaining life when this member's clocks last stopped; `None` if its clock never ran in this term.
+    /// Remaining life when this member's clocks last stopped; `None` if its clock never ran in this
+    /// term.
     left: Option<Duration>,
     /// Time of its next checkpoint.
     checkpoint_at: Option<Instant>,
-    /// Whether it has expired. A revocation may then be in the log, so this leader does not renew it.
+    /// Whether it has expired. A revocation may then be in the log, so this leader does not renew
+    /// it.
     ending: bool,
 }
 
@@ -94,7 +99,9 @@ impl LeaseTable {
 
     /// Changes the TTL of a lease and renews it, at about `now`.
     pub(crate) fn change_ttl(&mut self, id: LeaseId, ttl: i64, now: Instant) {
-        let Some(lease) = self.leases.get_mut(&id) else { return };
+        let Some(lease) = self.leases.get_mut(&id) else {
+            return;
+        };
         (lease.ttl, lease.checkpoint, lease.left) = (ttl, None, None);
         if self.leading && !lease.ending {
             self.start_full_life(id, now);
@@ -117,18 +124,24 @@ impl LeaseTable {
         self.leases.remove(&id).is_some()
     }
 
-    /// Records a checkpoint that was applied at about `now`. `remaining` is the life in seconds at its proposal; zero voids the checkpoint
-    /// before.
+    /// Records a checkpoint that was applied at about `now`. `remaining` is the life in seconds at
+    /// its proposal; zero voids the checkpoint before.
     pub(crate) fn checkpoint(&mut self, id: LeaseId, remaining: i64, now: Instant) {
         if let Some(lease) = self.leases.get_mut(&id) {
             lease.checkpoint = (remaining > 0).then(|| now + seconds(remaining));
         }
     }
 
-    /// Applies a checkpoint that this leader has not proposed: the lease ends after `remaining` seconds, unless it is renewed. Nothing else
-    /// shortens a clock.
+    /// Applies a checkpoint that this leader has not proposed: the lease ends after `remaining`
+    /// seconds, unless it is renewed. Nothing else shortens a clock.
     pub(crate) fn shorten(&mut self, id: LeaseId, remaining: i64, now: Instant) {
-        let Some(lease) = self.leases.get(&id).filter(|lease| !lease.in_flight && !lease.ending) else { return };
+        let Some(lease) = self
+            .leases
+            .get(&id)
+            .filter(|lease| !lease.in_flight && !lease.ending)
+        else {
+            return;
+        };
         let end = now + seconds(remaining);
         if remaining > 0 && lease.deadline.is_some_and(|deadline| deadline > end) {
             self.set_deadline(id, Some(end));
@@ -140,21 +153,36 @@ impl LeaseTable {
         self.pace.leader_changed(now);
     }
 
-    /// Starts all clocks, because this member leads from `now` on. Each lease gets its full TTL and `grace`, unless a checkpoint limits it.
-    pub(crate) fn promote(&mut self, now: Instant, grace: Duration, tenant_of: impl Fn(LeaseId) -> String) {
+    /// Starts all clocks, because this member leads from `now` on. Each lease gets its full TTL and
+    /// `grace`, unless a checkpoint limits it.
+    pub(crate) fn promote(
+        &mut self,
+        now: Instant,
+        grace: Duration,
+        tenant_of: impl Fn(LeaseId) -> String,
+    ) {
         for lease in self.leases.values_mut() {
             (lease.left, lease.in_flight, lease.ending) = (None, false, false);
         }
         self.resume(now, grace, tenant_of);
     }
 
-    /// Continues all clocks from where they stopped, because a quorum has confirmed this leader again in the same term. Meanwhile, no member
-    /// could renew a lease. If the clocks started again, a leader that repeatedly loses its quorum would keep every lease alive.
-    pub(crate) fn resume(&mut self, now: Instant, grace: Duration, tenant_of: impl Fn(LeaseId) -> String) {
+    /// Continues all clocks from where they stopped, because a quorum has confirmed this leader
+    /// again in the same term. Meanwhile, no member could renew a lease. If the clocks started
+    /// again, a leader that repeatedly loses its quorum would keep every lease alive.
+    pub(crate) fn resume(
+        &mut self,
+        now: Instant,
+        grace: Duration,
+        tenant_of: impl Fn(LeaseId) -> String,
+    ) {
         self.leading = true;
         let spread = self.leases.len() >= SPREAD_ABOVE;
-        let mut ends: Vec<(Instant, LeaseId)> =
-            self.leases.iter().map(|(id, lease)| (lease.end(now, grace), *id)).collect();
+        let mut ends: Vec<(Instant, LeaseId)> = self
+            .leases
+            .iter()
+            .map(|(id, lease)| (lease.end(now, grace), *id))
+            .collect();
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("leases that end with their leader") {
             ends.iter_mut().for_each(|(deadline, _)| *deadline = now);
@@ -162,48 +190,80 @@ impl LeaseTable {
         ends.sort_unstable();
         let mut ranks = BTreeMap::<String, usize>::new();
         for (deadline, id) in ends {
-            let rank = *ranks.entry(tenant_of(id)).and_modify(|rank| *rank += 1).or_default();
-            let earliest = if spread { now + seconds_of_rank(rank) } else { now };
+            let rank = *ranks
+                .entry(tenant_of(id))
+                .and_modify(|rank| *rank += 1)
+                .or_default();
+            let earliest = if spread {
+                now + seconds_of_rank(rank)
+            } else {
+                now
+            };
             let deadline = deadline.max(earliest);
             let left = deadline - now;
             self.set_deadline(id, Some(deadline));
             let is_checkpointed = self.leases[&id].checkpoint.is_some();
-            let after = if is_checkpointed { again_after(left) } else { Some(self.pace.first_after(left, grace)) };
+            let after = if is_checkpointed {
+                again_after(left)
+            } else {
+                Some(self.pace.first_after(left, grace))
+            };
             self.set_checkpoint_at(id, after.map(|after| now + after));
         }
     }
 
-    /// Stops all clocks, because this member no longer leads or no quorum confirms it. Checkpoints in flight may still be applied.
+    /// Stops all clocks, because this member no longer leads or no quorum confirms it. Checkpoints
+    /// in flight may still be applied.
     pub(crate) fn demote(&mut self, now: Instant) {
         self.leading = false;
         self.deadlines.clear();
         self.checkpoint_times.clear();
         self.expired = Turns::default();
         for lease in self.leases.values_mut() {
-            let left = lease.deadline.take().map(|deadline| deadline.saturating_duration_since(now));
-            // An expired lease has no time left, even while its revocation waits for another attempt: the first one may be in the log.
-            lease.left = if lease.ending { Some(Duration::ZERO) } else { left.or(lease.left) };
+            let left = lease
+                .deadline
+                .take()
+                .map(|deadline| deadline.saturating_duration_since(now));
+            // An expired lease has no time left, even while its revocation waits for another
+            // attempt: the first one may be in the log.
+            lease.left = if lease.ending {
+                Some(Duration::ZERO)
+            } else {
+                left.or(lease.left)
+            };
             (lease.checkpoint_at, lease.ending) = (None, false);
         }
     }
 
     /// Renews a lease.
     pub(crate) fn renew(&mut self, id: LeaseId, now: Instant) -> Renewal {
-        let Some(lease) = self.leases.get(&id) else { return Renewal::Unknown };
+        let Some(lease) = self.leases.get(&id) else {
+            return Renewal::Unknown;
+        };
         if lease.ending || lease.deadline.is_none_or(|deadline| deadline <= now) {
             return Renewal::Ending;
         }
-        let (ttl, is_checkpointed) = (lease.ttl, lease.checkpoint.is_some() || lease.in_flight);
+        let ttl = lease.ttl;
+        let is_checkpointed = lease.checkpoint.is_some() || lease.in_flight;
         self.start_full_life(id, now);
-        if is_checkpointed { Renewal::Checkpointed { ttl } } else { Renewal::Renewed { ttl } }
+        if is_checkpointed {
+            Renewal::Checkpointed { ttl }
+        } else {
+            Renewal::Renewed { ttl }
+        }
     }
 
     /// Remaining life of a lease; zero if it has expired.
     pub(crate) fn life(&self, id: LeaseId, now: Instant) -> Option<LeaseLife> {
         let lease = self.leases.get(&id)?;
         let running = lease.deadline.filter(|_| !lease.ending);
-        let left = running.map_or(Duration::ZERO, |deadline| deadline.saturating_duration_since(now));
-        Some(LeaseLife { remaining: i64::try_from(left.as_secs()).unwrap_or(i64::MAX), granted_ttl: lease.ttl })
+        let left = running.map_or(Duration::ZERO, |deadline| {
+            deadline.saturating_duration_since(now)
+        });
+        Some(LeaseLife {
+            remaining: i64::try_from(left.as_secs()).unwrap_or(i64::MAX),
+            granted_ttl: lease.ttl,
+        })
     }
 
     /// End of the next lease.
@@ -232,14 +292,21 @@ impl LeaseTable {
 
     /// Takes an expired lease. Its clock stops, so that it is taken only once.
     pub(crate) fn take_due(&mut self, now: Instant) -> Option<LeaseId> {
-        let (_, id) = *self.deadlines.first().filter(|(deadline, _)| *deadline <= now)?;
+        let (_, id) = *self
+            .deadlines
+            .first()
+            .filter(|(deadline, _)| *deadline <= now)?;
         self.set_deadline(id, None);
         self.set_checkpoint_at(id, None);
-        self.leases.get_mut(&id).expect("a running clock belongs to a lease").ending = true;
+        self.leases
+            .get_mut(&id)
+            .expect("a running clock belongs to a lease")
+            .ending = true;
         Some(id)
     }
 
-    /// Makes a lease due again at `at`, because its revocation failed. Does nothing if it has ended, also if a new lease has its id.
+    /// Makes a lease due again at `at`, because its revocation failed. Does nothing if it has
+    /// ended, also if a new lease has its id.
     pub(crate) fn retry_at(&mut self, id: LeaseId, at: Instant) {
         if self.leading && self.is_ending(id) {
             self.set_deadline(id, Some(at));
@@ -251,15 +318,21 @@ impl LeaseTable {
         self.checkpoint_times.first().map(|(at, _)| *at)
     }
 
-    /// Takes at most `count` leases that are due for a checkpoint, with the seconds that they have left, rounded up. They count as
-    /// in flight until [`Self::checkpoint_settled`].
+    /// Takes at most `count` leases that are due for a checkpoint, with the seconds that they have
+    /// left, rounded up. They count as in flight until [`Self::checkpoint_settled`].
     pub(crate) fn take_checkpoints(&mut self, now: Instant, count: usize) -> Vec<(LeaseId, i64)> {
-        let due = self.checkpoint_times.iter().take_while(|(at, _)| *at <= now).take(count);
+        let due = self
+            .checkpoint_times
+            .iter()
+            .take_while(|(at, _)| *at <= now)
+            .take(count);
         let due: Vec<LeaseId> = due.map(|(_, id)| *id).collect();
         let mut taken = Vec::with_capacity(due.len());
         for id in due {
             let lease = self.leases.get_mut(&id).expect("a time belongs to a lease");
-            let deadline = lease.deadline.expect("a lease is due for a checkpoint while its clock runs");
+            let deadline = lease
+                .deadline
+                .expect("a lease is due for a checkpoint while its clock runs");
             let left = deadline.saturating_duration_since(now);
             lease.in_flight = true;
             self.set_checkpoint_at(id, again_after(left).map(|after| now + after));
@@ -268,8 +341,8 @@ impl LeaseTable {
         taken
     }
 
-    /// Records that the entry with these checkpoints, or a later one that voids them, was applied and followed. The table now agrees with the
-    /// log.
+    /// Records that the entry with these checkpoints, or a later one that voids them, was applied
+    /// and followed. The table now agrees with the log.
     pub(crate) fn checkpoint_settled(&mut self, ids: impl Iterator<Item = LeaseId>) {
         for id in ids {
             if let Some(lease) = self.leases.get_mut(&id) {
@@ -281,17 +354,30 @@ impl LeaseTable {
     /// Makes these checkpoints due again at `at`, because their entry may not be in the log.
     pub(crate) fn checkpoint_again_at(&mut self, ids: impl Iterator<Item = LeaseId>, at: Instant) {
         for id in ids {
-            if self.leases.get(&id).is_some_and(|lease| lease.deadline.is_some() && !lease.ending) {
+            if self
+                .leases
+                .get(&id)
+                .is_some_and(|lease| lease.deadline.is_some() && !lease.ending)
+            {
                 self.set_checkpoint_at(id, Some(at));
             }
         }
     }
 
-    /// Makes the table equal to `facts` (id, TTL, checkpoint), after changes were missed. The time of a checkpoint's proposal is then unknown,
-    /// so it counts from now.
-    pub(crate) fn reconcile(&mut self, facts: &[(LeaseId, i64, i64)], now: Instant) -> Vec<LeaseId> {
+    /// Makes the table equal to `facts` (id, TTL, checkpoint), after changes were missed. The time
+    /// of a checkpoint's proposal is then unknown, so it counts from now.
+    pub(crate) fn reconcile(
+        &mut self,
+        facts: &[(LeaseId, i64, i64)],
+        now: Instant,
+    ) -> Vec<LeaseId> {
         let alive: BTreeSet<LeaseId> = facts.iter().map(|(id, ..)| *id).collect();
-        let gone: Vec<LeaseId> = self.leases.keys().filter(|id| !alive.contains(id)).copied().collect();
+        let gone: Vec<LeaseId> = self
+            .leases
+            .keys()
+            .filter(|id| !alive.contains(id))
+            .copied()
+            .collect();
         for id in &gone {
             self.remove(*id);
         }
@@ -306,25 +392,35 @@ impl LeaseTable {
     }
 
     fn start_full_life(&mut self, id: LeaseId, now: Instant) {
-        let life = seconds(self.leases.get(&id).expect("only clocks of known leases are started").ttl);
+        let life = seconds(
+            self.leases
+                .get(&id)
+                .expect("only clocks of known leases are started")
+                .ttl,
+        );
         self.set_deadline(id, Some(now + life));
         self.set_checkpoint_at(id, Some(now + CheckpointPace::healthy_after(life)));
     }
 
     fn set_deadline(&mut self, id: LeaseId, deadline: Option<Instant>) {
-        let Some(lease) = self.leases.get_mut(&id) else { return };
+        let Some(lease) = self.leases.get_mut(&id) else {
+            return;
+        };
         replace(&mut self.deadlines, id, &mut lease.deadline, deadline);
     }
 
     fn set_checkpoint_at(&mut self, id: LeaseId, at: Option<Instant>) {
-        let Some(lease) = self.leases.get_mut(&id) else { return };
+        let Some(lease) = self.leases.get_mut(&id) else {
+            return;
+        };
         replace(&mut self.checkpoint_times, id, &mut lease.checkpoint_at, at);
     }
 }
 
 impl Lease {
-    /// Returns the end of the lease by the log. Without a checkpoint, the last leader may have renewed it until `now`. A lease with a checkpoint
-    /// was not renewed, and gets its grace once, not from each leader.
+    /// Returns the end of the lease by the log. Without a checkpoint, the last leader may have
+    /// renewed it until `now`. A lease with a checkpoint was not renewed, and gets its grace once,
+    /// not from each leader.
     fn end(&self, now: Instant, grace: Duration) -> Instant {
         match (self.checkpoint, self.left) {
             (Some(end), _) => (end + grace).max(now),
@@ -335,17 +431,25 @@ impl Lease {
 }
 
 /// Replaces the time of a lease, both in the lease and in the order of all times.
-fn replace(order: &mut BTreeSet<(Instant, LeaseId)>, id: LeaseId, own: &mut Option<Instant>, new: Option<Instant>) {
+fn replace(
+    order: &mut BTreeSet<(Instant, LeaseId)>,
+    id: LeaseId,
+    own: &mut Option<Instant>,
+    new: Option<Instant>,
+) {
     if let Some(old) = std::mem::replace(own, new) {
         order.remove(&(old, id));
     }
     order.extend(new.map(|new| (new, id)));
 }
 
-/// Converts a TTL, which the API limits to 9,000,000,000 s. A lease whose end is too late for the clock lives for a century.
+/// Converts a TTL, which the API limits to 9,000,000,000 s. A lease whose end is too late for the
+/// clock lives for a century.
 fn seconds(ttl: i64) -> Duration {
     const CENTURY: u64 = 100 * 365 * 24 * 3600;
-    consensus::by_clock(Duration::from_secs(u64::try_from(ttl).unwrap_or(0).min(CENTURY)))
+    consensus::by_clock(Duration::from_secs(
+        u64::try_from(ttl).unwrap_or(0).min(CENTURY),
+    ))
 }
 
 fn seconds_of_rank(rank: usize) -> Duration {

@@ -1,4 +1,5 @@
-//! Announcement of a member: writes its name, its client URLs and the newest level of its build into the replicated membership.
+//! Announcement of a member: writes its name, its client URLs and the newest level of its build
+//! into the replicated membership.
 //!
 //! If an operator removed a member of this name before, the announcement ends that removal.
 
@@ -36,16 +37,33 @@ impl Announcement {
     /// Tries until the membership contains the announcement.
     async fn say(&self) {
         self.compare_peer_urls();
-        let (context, config) = (self.0.context(), self.0.config());
+        let context = self.0.context();
+        let config = self.0.config();
         let id = context.identity.member;
         while !self.is_said() {
-            let (name, client_urls) = (config.name.clone(), config.client_urls.clone());
-            let change = MemberChange::Describe { id, name, client_urls, newest_level: Level::NEWEST };
-            match context.consensus.change_members(change, Instant::now() + config.request_timeout()).await {
+            let name = config.name.clone();
+            let client_urls = config.client_urls.clone();
+            let change = MemberChange::Describe {
+                id,
+                name,
+                client_urls,
+                newest_level: Level::NEWEST,
+            };
+            match context
+                .consensus
+                .change_members(change, Instant::now() + config.request_timeout())
+                .await
+            {
                 Ok(_) if self.is_noted_as_removed() => {
-                    let back = ClusterNote::Removal { name: config.name.clone(), member: None };
+                    let back = ClusterNote::Removal {
+                        name: config.name.clone(),
+                        member: None,
+                    };
                     // The loop tries it again if it fails.
-                    let _ = context.proposer.propose_as_cluster(Command::Cluster(back)).await;
+                    let _ = context
+                        .proposer
+                        .propose_as_cluster(Command::Cluster(back))
+                        .await;
                 }
                 Ok(_) => {}
                 Err(error) => tracing::debug!(%error, "could not announce this member yet"),
@@ -55,19 +73,28 @@ impl Announcement {
                 sleep(RETRY_AFTER).await;
             }
         }
-        tracing::info!(member = format_args!("{:x}", id.get()), "this member is announced to the cluster");
+        tracing::info!(
+            member = format_args!("{:x}", id.get()),
+            "this member is announced to the cluster"
+        );
     }
 
     /// This member as its cluster knows it.
     fn known(&self) -> Option<Member> {
         let id = self.0.context().identity.member;
-        self.0.cluster().members().into_iter().find(|member| member.id == id)
+        self.0
+            .cluster()
+            .members()
+            .into_iter()
+            .find(|member| member.id == id)
     }
 
-    /// Warns if this member has other peer URLs than its cluster uses. The member does not change them itself, because a wrong URL costs a vote.
+    /// Warns if this member has other peer URLs than its cluster uses. The member does not change
+    /// them itself, because a wrong URL costs a vote.
     fn compare_peer_urls(&self) {
         let Some(own) = self.known() else { return };
-        let (known, advertised) = (sorted(&own.info.peer_urls).join(","), sorted(&self.0.config().peer_urls).join(","));
+        let known = sorted(&own.info.peer_urls).join(",");
+        let advertised = sorted(&self.0.config().peer_urls).join(",");
         if known != advertised {
             tracing::warn!(
                 "the cluster calls this member at {known}, but it advertises {advertised}. If it has moved: etcdctl member update {:x} \
@@ -80,13 +107,15 @@ impl Announcement {
     fn is_said(&self) -> bool {
         let config = self.0.config();
         let is_current = |info: &MemberInfo| {
-            info.name == config.name && info.client_urls == config.client_urls && info.newest_level == Level::NEWEST
+            info.name == config.name
+                && info.client_urls == config.client_urls
+                && info.newest_level == Level::NEWEST
         };
         self.known().is_some_and(|own| is_current(&own.info)) && !self.is_noted_as_removed()
     }
 
-    /// Whether the cluster still has a note that a former member of this name was removed. A note about this member itself stays: its removal
-    /// follows.
+    /// Whether the cluster still has a note that a former member of this name was removed. A note
+    /// about this member itself stays: its removal follows.
     fn is_noted_as_removed(&self) -> bool {
         let context = self.0.context();
         let removed = context.reader.removed_member(&self.0.config().name);

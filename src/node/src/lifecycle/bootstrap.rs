@@ -1,6 +1,7 @@
 //! Identity of a member in its cluster: the one in its log, or a new one for a member without data.
 //!
-//! This file translates the settings: which members to ask, and whether this member may found a cluster. `consensus` does the search.
+//! This file translates the settings: which members to ask, and whether this member may found a
+//! cluster. `consensus` does the search.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,14 +18,16 @@ use crate::ids::cluster_id;
 use crate::lifecycle::data_dir::DataDir;
 use crate::lifecycle::failure::{BootstrapError, Failure};
 
-/// Minimum time for which a founder listens for members of an older cluster. They try its port every 100 ms.
+/// Minimum time for which a founder listens for members of an older cluster. They try its port
+/// every 100 ms.
 const LISTENS_FOR_MIN: Duration = Duration::from_millis(500);
 
-/// The same in heartbeats: a leader calls with each, and a member without a leader every two or three with the default timing.
+/// The same in heartbeats: a leader calls with each, and a member without a leader every two or
+/// three with the default timing.
 const LISTENS_FOR_HEARTBEATS: u32 = 5;
 
-/// Opens the state of a log, and finds the identity of this member: the one in its log, unless its cluster has continued as a new one meanwhile,
-/// or the one that a cluster assigns.
+/// Opens the state of a log, and finds the identity of this member: the one in its log, unless its
+/// cluster has continued as a new one meanwhile, or the one that a cluster assigns.
 pub(crate) async fn find_place(
     config: &mut Config,
     log: OpenedLog,
@@ -36,14 +39,28 @@ pub(crate) async fn find_place(
         config.try_discover().await;
         let others: Vec<_> = config.others().map(|(_, urls)| urls.clone()).collect();
         let opened = open_store(&config.data_dir, log, place, dialer);
-        let (given_way, opened) = tokio::join!(consensus::give_way(identity.cluster, last, &others, dialer), opened);
+        let (given_way, opened) = tokio::join!(
+            consensus::give_way(identity.cluster, last, &others, dialer),
+            opened
+        );
         given_way?;
         let (log, machine) = opened?;
-        return Ok((log, machine, Bootstrap { identity, members: BTreeMap::new() }));
+        return Ok((
+            log,
+            machine,
+            Bootstrap {
+                identity,
+                members: BTreeMap::new(),
+            },
+        ));
     }
     let (log, machine) = open_store(&config.data_dir, log, place, dialer).await?;
     if let Some(applied) = machine.applied().0 {
-        return Err(consensus::Error::StateAheadOfLog { applied, last: None }.into());
+        return Err(consensus::Error::StateAheadOfLog {
+            applied,
+            last: None,
+        }
+        .into());
     }
     config.discover().await?;
     let founding = found(config, &log, dialer, serve).await?;
@@ -55,7 +72,12 @@ pub(crate) async fn find_place(
 /// # Errors
 ///
 /// [`BootstrapError`] when the settings contradict each other; [`Failure::Consensus`].
-async fn found(config: &Config, log: &OpenedLog, dialer: &dyn Dialer, serve: &Serve) -> Result<Bootstrap, Failure> {
+async fn found(
+    config: &Config,
+    log: &OpenedLog,
+    dialer: &dyn Dialer,
+    serve: &Serve,
+) -> Result<Bootstrap, Failure> {
     Ok(find_cluster(log, &newcomer(config)?, dialer, serve).await?)
 }
 
@@ -67,7 +89,10 @@ async fn open_store(
 ) -> Result<(OpenedLog, Machine), Failure> {
     let opened = consensus::open_state(log, place, dialer, state::Options::default()).await;
     opened.map_err(|error| match error {
-        consensus::Error::State(source) => Failure::Store { path: data_dir.join("state"), source },
+        consensus::Error::State(source) => Failure::Store {
+            path: data_dir.join("state"),
+            source,
+        },
         other => other.into(),
     })
 }
@@ -84,7 +109,10 @@ fn newcomer(config: &Config) -> Result<NewMember, BootstrapError> {
     } else {
         None
     };
-    let others: BTreeMap<_, _> = config.others().map(|(name, urls)| (name.clone(), urls.clone())).collect();
+    let others: BTreeMap<_, _> = config
+        .others()
+        .map(|(name, urls)| (name.clone(), urls.clone()))
+        .collect();
     if others.is_empty() && joins_only.is_some() {
         return Err(BootstrapError::NobodyToAsk(config.name.clone()));
     }
@@ -92,7 +120,11 @@ fn newcomer(config: &Config) -> Result<NewMember, BootstrapError> {
         name: config.name.clone(),
         peer_urls: config.peer_urls.clone(),
         client_urls: config.client_urls.clone(),
-        voting_role: if config.may_vote { VotingRole::Spare } else { VotingRole::Learner },
+        voting_role: if config.may_vote {
+            VotingRole::Spare
+        } else {
+            VotingRole::Learner
+        },
         newest_level: Level::NEWEST,
     };
     let listens_for = if config.listens_for_cluster {
@@ -101,7 +133,14 @@ fn newcomer(config: &Config) -> Result<NewMember, BootstrapError> {
         Duration::ZERO
     };
     let token = config.initial_cluster.token.clone();
-    Ok(NewMember { info, others, token, joins_only, listens_for, cluster_id })
+    Ok(NewMember {
+        info,
+        others,
+        token,
+        joins_only,
+        listens_for,
+        cluster_id,
+    })
 }
 
 /// Checks the list of members, and whether it names this one.
@@ -109,7 +148,11 @@ fn newcomer(config: &Config) -> Result<NewMember, BootstrapError> {
 /// # Errors
 ///
 /// [`BootstrapError`]: the list does not fit the member, or itself.
-pub(crate) fn check_list(name: &str, peer_urls: &[String], initial: &InitialCluster) -> Result<bool, BootstrapError> {
+pub(crate) fn check_list(
+    name: &str,
+    peer_urls: &[String],
+    initial: &InitialCluster,
+) -> Result<bool, BootstrapError> {
     let mut taken = BTreeMap::new();
     for (name, urls) in &initial.members {
         if taken.insert(sorted(urls), name).is_some() {
@@ -120,12 +163,20 @@ pub(crate) fn check_list(name: &str, peer_urls: &[String], initial: &InitialClus
     let Some(listed) = initial.members.get(name).map(|urls| sorted(urls)) else {
         // The list has this member's URLs under another name: --name was forgotten.
         let is_misnamed = taken.contains_key(&advertised);
-        return if is_misnamed { Err(BootstrapError::NotListed(name.to_owned())) } else { Ok(false) };
+        return if is_misnamed {
+            Err(BootstrapError::NotListed(name.to_owned()))
+        } else {
+            Ok(false)
+        };
     };
     if listed == advertised {
         return Ok(true);
     }
-    Err(BootstrapError::OtherUrls { name: name.to_owned(), listed: listed.join(","), advertised: advertised.join(",") })
+    Err(BootstrapError::OtherUrls {
+        name: name.to_owned(),
+        listed: listed.join(","),
+        advertised: advertised.join(","),
+    })
 }
 
 pub(crate) fn sorted(urls: &[String]) -> Vec<String> {

@@ -41,18 +41,31 @@ impl DataDir<'_> {
     /// Creates the directory, readable only by its owner.
     pub(crate) fn create(self) -> Result<(), Failure> {
         if self.at("member").exists() {
-            return Err(Failure::EtcdData { path: self.0.to_owned() });
+            return Err(Failure::EtcdData {
+                path: self.0.to_owned(),
+            });
         }
-        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(self.0);
+        let made = fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(self.0);
         made.map_err(|source| {
             // A file in its place is reported as `AlreadyExists`.
             let is_file = source.kind() == io::ErrorKind::AlreadyExists;
-            let source = if is_file { io::ErrorKind::NotADirectory.into() } else { source };
-            Failure::DataDir { path: self.0.to_owned(), source }
+            let source = if is_file {
+                io::ErrorKind::NotADirectory.into()
+            } else {
+                source
+            };
+            Failure::DataDir {
+                path: self.0.to_owned(),
+                source,
+            }
         })
     }
 
-    /// Finishes the moves that an earlier process has begun. Nothing in the directory may be in use.
+    /// Finishes the moves that an earlier process has begun. Nothing in the directory may be in
+    /// use.
     pub(crate) fn settle(self) -> io::Result<()> {
         if self.at(NEXT).join(COMPLETE).exists() {
             self.take_next()?;
@@ -78,7 +91,8 @@ impl DataDir<'_> {
         self.at(GONE).exists()
     }
 
-    /// Directories that can contain a log and a state: the current ones, and those that were set aside.
+    /// Directories that can contain a log and a state: the current ones, and those that were set
+    /// aside.
     pub(crate) fn generations(self) -> [PathBuf; 2] {
         [self.0.to_owned(), self.at(GONE)]
     }
@@ -109,11 +123,14 @@ impl DataDir<'_> {
         }
     }
 
-    /// Whether this start continues alone: that was requested, or this is the first start with the flag.
+    /// Whether this start continues alone: that was requested, or this is the first start with the
+    /// flag.
     pub(crate) fn is_to_recover(self, has_flag: bool) -> io::Result<bool> {
         let was_forced = self.at(FORCED).exists();
         if was_forced && has_flag {
-            tracing::warn!("--force-new-cluster was obeyed before, and has no effect any more: remove it");
+            tracing::warn!(
+                "--force-new-cluster was obeyed before, and has no effect any more: remove it"
+            );
         } else if was_forced {
             fs::remove_file(self.at(FORCED))?;
         }
@@ -131,7 +148,8 @@ impl DataDir<'_> {
 
     fn take_next(self) -> io::Result<()> {
         let next = self.at(NEXT);
-        // On a separate disk, the new log moves before its link. If the link is broken, the former log has moved too.
+        // On a separate disk, the new log moves before its link. If the link is broken, the former
+        // log has moved too.
         if next.join(LOG).exists() {
             self.set_aside(LOG)?;
         }
@@ -191,12 +209,19 @@ mod tests {
         for content in ["first", "second"] {
             fill(folder.path(), content);
             data.settle().unwrap();
-            assert_eq!(contents(folder.path()), both(content), "they stay where they are");
+            assert_eq!(
+                contents(folder.path()),
+                both(content),
+                "they stay where they are"
+            );
             data.leave().unwrap();
             // The state after an interrupted attempt.
             data.set_aside(LOG).unwrap();
             data.settle().unwrap();
-            assert_eq!((contents(folder.path()), contents(&data.at(GONE))), ([None, None], both(content)));
+            assert_eq!(
+                (contents(folder.path()), contents(&data.at(GONE))),
+                ([None, None], both(content))
+            );
             data.settle().unwrap();
         }
         assert!(data.has_left());
@@ -213,16 +238,26 @@ mod tests {
             fill(folder.path(), "former");
             fill(&data.at(NEXT), "new");
             note(&data.at(NEXT).join(COMPLETE)).unwrap();
-            let steps: [&dyn Fn() -> io::Result<()>; 3] =
-                [&|| data.set_aside(LOG), &|| move_dir(&data.at(NEXT).join(LOG), &data.at(LOG), CURRENT), &|| {
-                    data.set_aside(STATE)
-                }];
-            steps.iter().take(broken_off_after).for_each(|step| step().unwrap());
+            let steps: [&dyn Fn() -> io::Result<()>; 3] = [
+                &|| data.set_aside(LOG),
+                &|| move_dir(&data.at(NEXT).join(LOG), &data.at(LOG), CURRENT),
+                &|| data.set_aside(STATE),
+            ];
+            steps
+                .iter()
+                .take(broken_off_after)
+                .for_each(|step| step().unwrap());
             data.settle().unwrap();
-            assert_eq!((contents(folder.path()), contents(&data.at(GONE))), (both("new"), both("former")));
+            assert_eq!(
+                (contents(folder.path()), contents(&data.at(GONE))),
+                (both("new"), both("former"))
+            );
             assert!(!data.at(NEXT).exists());
             assert!(!data.is_to_recover(true).unwrap(), "the flag works once");
-            assert!(!data.is_to_recover(false).unwrap() && data.is_to_recover(true).unwrap(), "it was away meanwhile");
+            assert!(
+                !data.is_to_recover(false).unwrap() && data.is_to_recover(true).unwrap(),
+                "it was away meanwhile"
+            );
         }
     }
 
@@ -230,20 +265,26 @@ mod tests {
     fn a_new_log_on_a_disk_of_its_own_takes_its_place_wherever_that_was_broken_off() {
         for broken_off_after in 0..4 {
             let folder = tempfile::tempdir().unwrap();
-            let (data, disk) = (DataDir(folder.path()), folder.path().join("disk"));
+            let data = DataDir(folder.path());
+            let disk = folder.path().join("disk");
             fs::create_dir(data.at(NEXT)).unwrap();
             for (log, name) in [(data.at(LOG), CURRENT), (data.at(NEXT).join(LOG), NEXT)] {
                 link_dir(&log, &disk, name).unwrap();
                 fs::write(log.join("file"), name).unwrap();
             }
             note(&data.at(NEXT).join(COMPLETE)).unwrap();
-            let steps: [&dyn Fn() -> io::Result<()>; 3] =
-                [&|| data.set_aside(LOG), &|| fs::rename(disk.join(NEXT), disk.join(CURRENT)), &|| {
-                    link_dir(&data.at(LOG), &disk, CURRENT)
-                }];
-            steps.iter().take(broken_off_after).for_each(|step| step().unwrap());
+            let steps: [&dyn Fn() -> io::Result<()>; 3] = [
+                &|| data.set_aside(LOG),
+                &|| fs::rename(disk.join(NEXT), disk.join(CURRENT)),
+                &|| link_dir(&data.at(LOG), &disk, CURRENT),
+            ];
+            steps
+                .iter()
+                .take(broken_off_after)
+                .for_each(|step| step().unwrap());
             data.settle().unwrap();
-            let logs = [data.at(LOG), data.at(GONE).join(LOG)].map(|log| fs::read_to_string(log.join("file")).unwrap());
+            let logs = [data.at(LOG), data.at(GONE).join(LOG)]
+                .map(|log| fs::read_to_string(log.join("file")).unwrap());
             assert_eq!(logs, [NEXT, CURRENT]);
             assert!(!data.at(NEXT).exists());
         }

@@ -1,5 +1,6 @@
-//! Discovery of the other members by a service, for settings that do not name them. A member without a log needs it. A member with a log checks
-//! whether another member has continued its cluster without it, and starts even if the service does not answer.
+//! Discovery of the other members by a service, for settings that do not name them. A member
+//! without a log needs it. A member with a log checks whether another member has continued its
+//! cluster without it, and starts even if the service does not answer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,19 +16,24 @@ const OPTIONAL_FOR: Duration = Duration::from_secs(1);
 
 /// Service that finds the first members of a cluster.
 pub trait Discovery: std::fmt::Debug + Send + Sync {
-    /// Returns their peer URLs by name, including those of this member, or the reason of the failure.
+    /// Returns their peer URLs by name, including those of this member, or the reason of the
+    /// failure.
     fn members(&self) -> BoxFuture<'_, Result<BTreeMap<String, Vec<String>>, String>>;
 }
 
 impl Config {
-    /// Replaces the members in the settings by those that the service finds. This member then has the URLs that the others find too.
+    /// Replaces the members in the settings by those that the service finds. This member then has
+    /// the URLs that the others find too.
     ///
     /// # Errors
     ///
     /// [`BootstrapError::NotFound`].
     pub(crate) async fn discover(&mut self) -> Result<(), BootstrapError> {
         if let Some(discovery) = &self.discovery {
-            let members = discovery.members().await.map_err(BootstrapError::NotFound)?;
+            let members = discovery
+                .members()
+                .await
+                .map_err(BootstrapError::NotFound)?;
             if let Some(urls) = members.get(&self.name) {
                 self.peer_urls.clone_from(urls);
             }
@@ -71,20 +77,36 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let started = async |known| {
             let discovery: Option<Arc<dyn Discovery>> = Some(Arc::new(Known(known)));
-            Node::start(Config { discovery, ..config(folder.path().join("a")) }).await
+            Node::start(Config {
+                discovery,
+                ..config(folder.path().join("a"))
+            })
+            .await
         };
         let refused = started(Err("nobody knows".to_owned())).await.unwrap_err();
-        assert!(matches!(refused, Failure::Bootstrap(BootstrapError::NotFound(_))), "{refused}");
+        assert!(
+            matches!(refused, Failure::Bootstrap(BootstrapError::NotFound(_))),
+            "{refused}"
+        );
         let founders = BTreeMap::from([("a".to_owned(), vec![FOUND.to_owned()])]);
         for known in [Ok(founders), Err("nobody knows any more".to_owned())] {
             let node = leading(started(known).await.unwrap()).await;
             assert_eq!(node.handle().cluster().members()[0].info.peer_urls, [FOUND]);
             node.stop().await.unwrap();
         }
-        let both =
-            BTreeMap::from([("a".to_owned(), vec![FOUND.to_owned()]), ("b".to_owned(), vec!["http://b:1".to_owned()])]);
+        let both = BTreeMap::from([
+            ("a".to_owned(), vec![FOUND.to_owned()]),
+            ("b".to_owned(), vec!["http://b:1".to_owned()]),
+        ]);
         let node = started(Ok(both)).await.unwrap();
-        assert_eq!(node.handle().config().others().map(|(name, _)| name).collect::<Vec<_>>(), ["b"]);
+        assert_eq!(
+            node.handle()
+                .config()
+                .others()
+                .map(|(name, _)| name)
+                .collect::<Vec<_>>(),
+            ["b"]
+        );
         node.stop().await.unwrap();
     }
 }

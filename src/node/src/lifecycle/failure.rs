@@ -58,8 +58,8 @@ pub enum Failure {
     /// The peer port is taken, and the cluster has other members.
     #[error("no port to serve peers on, and the cluster has other members: set --listen-peer-urls")]
     NoPeerPort,
-    /// The member's data differ from those of the others. Compare them by HashKV; replace the member that differs from
-    /// most.
+    /// The member's data differ from those of the others. Compare them by HashKV; replace the
+    /// member that differs from most.
     #[error("this member's data differ from those of others, and --initial-corrupt-check is set")]
     OtherData,
     /// Tokens cannot be made or checked.
@@ -90,7 +90,9 @@ pub enum BootstrapError {
     #[error("--initial-cluster does not name this member ({0:?}): add {0}=URL, or set --name")]
     NotListed(String),
     /// The list has other URLs for this member than it advertises.
-    #[error("--initial-cluster has {listed} for {name:?}, but --initial-advertise-peer-urls has {advertised}")]
+    #[error(
+        "--initial-cluster has {listed} for {name:?}, but --initial-advertise-peer-urls has {advertised}"
+    )]
     OtherUrls {
         /// This member.
         name: String,
@@ -103,9 +105,12 @@ pub enum BootstrapError {
     #[error("--initial-cluster has two members at {0}: every member needs peer URLs of its own")]
     SharedUrls(String),
     /// This member has to join, and the list names no other member that could admit it.
-    #[error("--initial-cluster names no other member: name at least one of the cluster that {0:?} is to join")]
+    #[error(
+        "--initial-cluster names no other member: name at least one of the cluster that {0:?} is to join"
+    )]
     NobodyToAsk(String),
-    /// The member was told to continue alone, but a majority answers, or a member that has a leader.
+    /// The member was told to continue alone, but a majority answers, or a member that has a
+    /// leader.
     #[error(
         "--force-new-cluster: {present} of the {others} other voters answer, which is enough for a majority, or one of them has a leader: the \
          cluster is not lost. Start without the flag, or end the other members first"
@@ -122,7 +127,10 @@ impl Failure {
     /// Whether a restart is useless until an operator has acted.
     #[must_use]
     pub const fn is_for_good(&self) -> bool {
-        matches!(self, Self::Dismissed { .. } | Self::Consensus(consensus::Error::FormerClusterAlive(_)))
+        matches!(
+            self,
+            Self::Dismissed { .. } | Self::Consensus(consensus::Error::FormerClusterAlive(_))
+        )
     }
 
     /// Whether the member's data are useless, and it can join its cluster again without them.

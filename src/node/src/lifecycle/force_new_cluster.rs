@@ -1,7 +1,8 @@
-//! Start of a new cluster from one member after the majority was lost for good (`--force-new-cluster`, `quorate recover`).
+//! Start of a new cluster from one member after the majority was lost for good
+//! (`--force-new-cluster`, `quorate recover`).
 //!
-//! It loses the changes that the other members have committed without this one. So it happens only after the others have been unreachable for a
-//! while: they may just be starting.
+//! It loses the changes that the other members have committed without this one. So it happens only
+//! after the others have been unreachable for a while: they may just be starting.
 
 use std::io;
 use std::path::Path;
@@ -34,17 +35,25 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 ///
-/// [`BootstrapError::NotLost`] when the cluster has a majority or a leader; [`Failure`]. The data are then unchanged.
+/// [`BootstrapError::NotLost`] when the cluster has a majority or a leader; [`Failure`]. The data
+/// are then unchanged.
 pub(crate) async fn force_new_cluster(config: &Config, dialer: &dyn Dialer) -> Result<(), Failure> {
     let data = DataDir(&config.data_dir);
-    let failed = |source| Failure::DataDir { path: config.data_dir.clone(), source };
-    if !data.is_to_recover(config.initial_cluster.state == ClusterState::Lost).map_err(failed)? {
+    let failed = |source| Failure::DataDir {
+        path: config.data_dir.clone(),
+        source,
+    };
+    if !data
+        .is_to_recover(config.initial_cluster.state == ClusterState::Lost)
+        .map_err(failed)?
+    {
         return Ok(());
     }
     let place = LogPlace::on_disk(config.data_dir.join(LOG));
     let open = move || place.open().and_then(|log| Ok((log.other_voters()?, log)));
     let (others, log) = Execution::Threads.blocking(open).await??;
-    // A member without other voters is already alone. A member without data is about to found a cluster, or to join one.
+    // A member without other voters is already alone. A member without data is about to found a
+    // cluster, or to join one.
     let Some(owner) = log.owner()?.filter(|_| !others.peer_urls.is_empty()) else {
         return data.forget_request().map_err(failed);
     };
@@ -54,28 +63,39 @@ pub(crate) async fn force_new_cluster(config: &Config, dialer: &dyn Dialer) -> R
         return Err(alive.into());
     }
     let next = config.clone();
-    Execution::Threads.blocking(move || begin_next(&next, &log)).await??;
+    Execution::Threads
+        .blocking(move || begin_next(&next, &log))
+        .await??;
     data.begin_next().map_err(failed)?;
-    tracing::warn!("this member has begun a new cluster with all its data, and the others can join it without theirs");
+    tracing::warn!(
+        "this member has begun a new cluster with all its data, and the others can join it without theirs"
+    );
     Ok(())
 }
 
 /// Creates log and state of the new cluster beside the present ones.
 fn begin_next(config: &Config, log: &OpenedLog) -> Result<(), Failure> {
     let next = config.data_dir.join(NEXT);
-    let failed = |source| Failure::DataDir { path: next.clone(), source };
+    let failed = |source| Failure::DataDir {
+        path: next.clone(),
+        source,
+    };
     std::fs::create_dir_all(&next).map_err(failed)?;
     if let Some(disk) = &config.wal_dir {
         log_dir::link_dir(&next.join(LOG), disk, NEXT).map_err(failed)?;
     }
     let place = |folder: &Path| -> Result<Arc<dyn StorePlace>, Failure> {
         let path = folder.join(STATE);
-        Ok(Arc::new(FjallPlace::at(&path).map_err(|source| Failure::Store { path, source })?))
+        Ok(Arc::new(
+            FjallPlace::at(&path).map_err(|source| Failure::Store { path, source })?,
+        ))
     };
     let state = place(&config.data_dir)?;
     let bytes = state.open().map_err(consensus::Error::State)?.disk_bytes();
     if !disk::has_free_space(&next, bytes) {
-        let full = format!("there is no space for a copy of the state, which takes {bytes} bytes: nothing has changed");
+        let full = format!(
+            "there is no space for a copy of the state, which takes {bytes} bytes: nothing has changed"
+        );
         return Err(failed(io::Error::new(io::ErrorKind::StorageFull, full)));
     }
     let salvaged = RecoveredState::of(log, state, place(&next)?)?;
@@ -87,25 +107,54 @@ fn begin_next(config: &Config, log: &OpenedLog) -> Result<(), Failure> {
         newest_level: Level::NEWEST,
         ..MemberInfo::default()
     };
-    let identity = Owner { cluster: cluster_id(&[member]), member };
-    Ok(salvaged.succeed(LogPlace::on_disk(next.join(LOG)), identity, info, wall_clock_ms())?)
+    let identity = Owner {
+        cluster: cluster_id(&[member]),
+        member,
+    };
+    Ok(salvaged.succeed(
+        LogPlace::on_disk(next.join(LOG)),
+        identity,
+        info,
+        wall_clock_ms(),
+    )?)
 }
 
-/// Searches for the other members. Fails if enough of them for a majority answer, or one that has a leader.
-async fn confirm_loss(cluster: ClusterId, others: &OtherVoters, dialer: &dyn Dialer) -> Result<(), BootstrapError> {
+/// Searches for the other members. Fails if enough of them for a majority answer, or one that has a
+/// leader.
+async fn confirm_loss(
+    cluster: ClusterId,
+    others: &OtherVoters,
+    dialer: &dyn Dialer,
+) -> Result<(), BootstrapError> {
     let count = others.peer_urls.len();
-    let peers: Vec<_> = others.peer_urls.values().map(|urls| dialer.dial(urls)).collect();
-    tracing::warn!(seconds = SEARCH_TIME.as_secs(), "looking for the other members before this one continues alone");
+    let peers: Vec<_> = others
+        .peer_urls
+        .values()
+        .map(|urls| dialer.dial(urls))
+        .collect();
+    tracing::warn!(
+        seconds = SEARCH_TIME.as_secs(),
+        "looking for the other members before this one continues alone"
+    );
     let deadline = Instant::now() + SEARCH_TIME;
     loop {
         let answers = join_all(peers.iter().map(|peer| peer.probe(PROBE_TIMEOUT))).await;
         let answers: Vec<_> = answers.into_iter().filter_map(Result::ok).collect();
-        let present: Vec<_> = answers.iter().filter(|answer| answer.cluster_id == cluster.get()).collect();
+        let present: Vec<_> = answers
+            .iter()
+            .filter(|answer| answer.cluster_id == cluster.get())
+            .collect();
         if present.len() >= others.majority || present.iter().any(|answer| answer.leader_id != 0) {
-            return Err(BootstrapError::NotLost { present: present.len(), others: count });
+            return Err(BootstrapError::NotLost {
+                present: present.len(),
+                others: count,
+            });
         }
         // An empty directory answers at that address, so no member will.
-        let lost = answers.iter().filter(|answer| answer.cluster_id == 0).count();
+        let lost = answers
+            .iter()
+            .filter(|answer| answer.cluster_id == 0)
+            .count();
         if lost == count || Instant::now() >= deadline {
             return Ok(());
         }

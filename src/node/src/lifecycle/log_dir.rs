@@ -1,5 +1,6 @@
-//! Log on a separate disk. `wal` in the data directory is then a link to a folder on that disk, so every tool that opens the data directory
-//! finds the log. A log that moves within the data directory stays on its disk.
+//! Log on a separate disk. `wal` in the data directory is then a link to a folder on that disk, so
+//! every tool that opens the data directory finds the log. A log that moves within the data
+//! directory stays on its disk.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,13 +10,18 @@ use std::path::Path;
 /// Name of the folder of the current log on a separate disk.
 pub(crate) const CURRENT: &str = "log";
 
-/// Creates `link` as a link to the folder `name` on `disk`. Creates that folder if it does not exist.
+/// Creates `link` as a link to the folder `name` on `disk`. Creates that folder if it does not
+/// exist.
 ///
 /// # Errors
 ///
-/// [`io::ErrorKind::AlreadyExists`] when there is another log at `link`: a start without that log would lose all its entries.
+/// [`io::ErrorKind::AlreadyExists`] when there is another log at `link`: a start without that log
+/// would lose all its entries.
 pub(crate) fn link_dir(link: &Path, disk: &Path, name: &str) -> io::Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(disk.join(name))?;
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(disk.join(name))?;
     let target = disk.canonicalize()?.join(name);
     match link.canonicalize() {
         Ok(found) if found == target => Ok(()),
@@ -35,13 +41,16 @@ pub(crate) fn link_dir(link: &Path, disk: &Path, name: &str) -> io::Result<()> {
     }
 }
 
-/// Checks that the disk of a log is mounted. Otherwise the log would count as lost, and the member would set its data aside.
+/// Checks that the disk of a log is mounted. Otherwise the log would count as lost, and the member
+/// would set its data aside.
 ///
 /// # Errors
 ///
 /// [`io::ErrorKind::NotFound`] when `link` is broken.
 pub(crate) fn check(link: &Path) -> io::Result<()> {
-    let Some(folder) = fs::read_link(link).ok().filter(|_| !link.exists()) else { return Ok(()) };
+    let Some(folder) = fs::read_link(link).ok().filter(|_| !link.exists()) else {
+        return Ok(());
+    };
     let missing = format!(
         "the log is in {}, which is not there: mount its disk. If that is lost, start on an empty data directory",
         folder.display()
@@ -49,7 +58,8 @@ pub(crate) fn check(link: &Path) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::NotFound, missing))
 }
 
-/// Moves a log, durably, if there is one. On a separate disk its folder gets the name `name`. An interrupted move can be repeated.
+/// Moves a log, durably, if there is one. On a separate disk its folder gets the name `name`. An
+/// interrupted move can be repeated.
 pub(crate) fn move_dir(from: &Path, to: &Path, name: &str) -> io::Result<()> {
     match fs::read_link(from) {
         Ok(folder) => {
@@ -74,7 +84,8 @@ pub(crate) fn move_dir(from: &Path, to: &Path, name: &str) -> io::Result<()> {
 
 /// Makes the name of a file or folder durable.
 pub(crate) fn sync_folder_of(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+    path.parent()
+        .map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
 #[cfg(test)]
@@ -84,10 +95,14 @@ mod tests {
     #[test]
     fn a_log_elsewhere_is_found_again_and_another_one_is_not_passed_over() {
         let folder = tempfile::tempdir().unwrap();
-        let (link, disk) = (folder.path().join("wal"), folder.path().join("disk/of/its/own"));
+        let link = folder.path().join("wal");
+        let disk = folder.path().join("disk/of/its/own");
         for _ in 0..2 {
             link_dir(&link, &disk, CURRENT).unwrap();
-            assert_eq!(link.canonicalize().unwrap(), disk.canonicalize().unwrap().join(CURRENT));
+            assert_eq!(
+                link.canonicalize().unwrap(),
+                disk.canonicalize().unwrap().join(CURRENT)
+            );
         }
         let other = link_dir(&link, &folder.path().join("other"), CURRENT).unwrap_err();
         assert_eq!(other.kind(), io::ErrorKind::AlreadyExists);
@@ -97,24 +112,35 @@ mod tests {
     #[test]
     fn a_disk_that_is_not_mounted_is_missed() {
         let folder = tempfile::tempdir().unwrap();
-        let (link, disk) = (folder.path().join("wal"), folder.path().join("disk"));
+        let link = folder.path().join("wal");
+        let disk = folder.path().join("disk");
         check(&link).unwrap();
         link_dir(&link, &disk, CURRENT).unwrap();
         check(&link).unwrap();
         fs::rename(&disk, folder.path().join("unmounted")).unwrap();
-        assert!(check(&link).unwrap_err().to_string().contains("mount its disk"));
+        assert!(
+            check(&link)
+                .unwrap_err()
+                .to_string()
+                .contains("mount its disk")
+        );
     }
 
     #[test]
     fn a_log_that_is_moved_stays_on_its_disk() {
         let folder = tempfile::tempdir().unwrap();
-        let (link, disk, aside) = (folder.path().join("wal"), folder.path().join("disk"), folder.path().join("aside"));
+        let link = folder.path().join("wal");
+        let disk = folder.path().join("disk");
+        let aside = folder.path().join("aside");
         move_dir(&link, &aside, "gone").unwrap();
         assert!(!aside.exists(), "there is none");
         link_dir(&link, &disk, CURRENT).unwrap();
         fs::write(link.join("segment"), "content").unwrap();
         move_dir(&link, &aside, "gone").unwrap();
-        assert_eq!(fs::read_to_string(aside.join("segment")).unwrap(), "content");
+        assert_eq!(
+            fs::read_to_string(aside.join("segment")).unwrap(),
+            "content"
+        );
         assert!(disk.join("gone/segment").exists() && link.symlink_metadata().is_err());
         // Another log can take its place.
         link_dir(&link, &disk, CURRENT).unwrap();

@@ -30,21 +30,29 @@ impl Node {
         self.handle.clone()
     }
 
-    /// Waits until the member can serve all requests: the membership contains its name and addresses, and a quorum confirms its reads. Without a
-    /// quorum, waits for one.
+    /// Waits until the member can serve all requests: the membership contains its name and
+    /// addresses, and a quorum confirms its reads. Without a quorum, waits for one.
     pub fn ready(&self) -> impl Future<Output = ()> + use<> {
-        let (announced, handle) = (self.announced(), self.handle());
+        let announced = self.announced();
+        let handle = self.handle();
         async move {
             announced.await;
             let patience = handle.config().request_timeout();
             // A restarted member is announced at once, without a quorum.
-            while handle.context().consensus.read_index(Instant::now() + patience).await.is_err() {
+            while handle
+                .context()
+                .consensus
+                .read_index(Instant::now() + patience)
+                .await
+                .is_err()
+            {
                 sleep(RETRY_AFTER).await;
             }
         }
     }
 
-    /// Waits until the membership contains this member's name and addresses. Without a quorum, waits for one.
+    /// Waits until the membership contains this member's name and addresses. Without a quorum,
+    /// waits for one.
     pub fn announced(&self) -> impl Future<Output = ()> + use<> {
         let mut announced = self.announced.clone();
         async move {
@@ -69,7 +77,8 @@ impl Node {
         }
     }
 
-    /// Records durably how the next start has to treat the data: a member with useless data joins again without them.
+    /// Records durably how the next start has to treat the data: a member with useless data joins
+    /// again without them.
     pub fn note_end(&self, end: &Failure) {
         let config = self.handle.config();
         if end.is_departure()
@@ -80,13 +89,14 @@ impl Node {
         }
     }
 
-    /// Begins the shutdown: streams end, and new requests are refused. Call [`Node::stop`] after the streams have ended.
+    /// Begins the shutdown: streams end, and new requests are refused. Call [`Node::stop`] after
+    /// the streams have ended.
     pub fn begin_to_stop(&self) {
         self.stop.send_replace(true);
     }
 
-    /// Stops the member: proposals under way are answered, the state is flushed, all tasks are awaited. Takes at most about
-    /// three seconds.
+    /// Stops the member: proposals under way are answered, the state is flushed, all tasks are
+    /// awaited. Takes at most about three seconds.
     ///
     /// # Errors
     ///
@@ -108,6 +118,8 @@ impl Node {
 
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Node").field("handle", &self.handle).finish_non_exhaustive()
+        f.debug_struct("Node")
+            .field("handle", &self.handle)
+            .finish_non_exhaustive()
     }
 }

@@ -1,4 +1,5 @@
-//! The port on which a member serves its peers. It is bound before the data directory is touched, and closed last.
+//! The port on which a member serves its peers. It is bound before the data directory is touched,
+//! and closed last.
 
 use std::sync::Arc;
 
@@ -18,11 +19,14 @@ pub(crate) struct PeerPort {
 }
 
 impl PeerPort {
-    /// Binds the port and serves on it. Returns `None` if the port is in use and the settings allow that. Requests wait for
-    /// [`Self::serve`].
+    /// Binds the port and serves on it. Returns `None` if the port is in use and the settings allow
+    /// that. Requests wait for [`Self::serve`].
     pub(crate) async fn open(config: &Config) -> Result<Option<Self>, Failure> {
         let (PeerListen::At(urls) | PeerListen::IfFree(urls)) = &config.peer_listen;
-        match (Listener::bind(urls, config.peer_tls.as_ref()).await, &config.peer_listen) {
+        match (
+            Listener::bind(urls, config.peer_tls.as_ref()).await,
+            &config.peer_listen,
+        ) {
             (Ok(listener), _) => Ok(Some(Self::begin(listener))),
             (Err(error), PeerListen::At(_)) => Err(error.into()),
             (Err(error), PeerListen::IfFree(_)) => {
@@ -39,7 +43,11 @@ impl PeerPort {
         let (stop, mut stopping) = latest::channel(false);
         let (peer, served) = latest::channel::<Arc<dyn Peer>>(Arc::new(Absent));
         let stopped = async move { drop(stopping.wait_for(|stop| *stop).await) };
-        Self { peer, stop, task: tokio::spawn(listener.serve(served, stopped)) }
+        Self {
+            peer,
+            stop,
+            task: tokio::spawn(listener.serve(served, stopped)),
+        }
     }
 
     /// Sets the peer that answers on this port.
@@ -58,13 +66,21 @@ impl PeerPort {
 /// Whether a process on another machine can act as a member.
 pub(crate) fn is_open_to_strangers(config: &Config) -> bool {
     let (PeerListen::At(urls) | PeerListen::IfFree(urls)) = &config.peer_listen;
-    let checks_callers = config.peer_tls.as_ref().is_some_and(|tls| tls.checks_callers());
-    !urls.iter().all(|url| is_closed_to_strangers(url, checks_callers))
+    let checks_callers = config
+        .peer_tls
+        .as_ref()
+        .is_some_and(|tls| tls.checks_callers());
+    !urls
+        .iter()
+        .all(|url| is_closed_to_strangers(url, checks_callers))
 }
 
-/// Whether only members and local processes can connect to a peer URL. Certificates are checked only with TLS.
+/// Whether only members and local processes can connect to a peer URL. Certificates are checked
+/// only with TLS.
 fn is_closed_to_strangers(url: &str, checks_callers: bool) -> bool {
-    let is_local = ["://127.", "://localhost:", "://[::1]:"].iter().any(|local| url.contains(local));
+    let is_local = ["://127.", "://localhost:", "://[::1]:"]
+        .iter()
+        .any(|local| url.contains(local));
     is_local || transport::unix_path(url).is_some() || checks_callers && url.starts_with("https://")
 }
 
@@ -81,7 +97,11 @@ mod tests {
             ("http://localhost:2380", false, true),
             ("unix:///run/peers", false, true),
         ] {
-            assert_eq!(is_closed_to_strangers(url, checks_callers), is_closed, "{url}, {checks_callers}");
+            assert_eq!(
+                is_closed_to_strangers(url, checks_callers),
+                is_closed,
+                "{url}, {checks_callers}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The start of a member: its port, its data, its consensus, then its tasks. A start that fails leaves nothing running.
+//! The start of a member: its port, its data, its consensus, then its tasks. A start that fails
+//! leaves nothing running.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -47,8 +48,8 @@ pub struct Environment {
     pub place: Arc<dyn StorePlace>,
     /// Opens connections to the other members.
     pub dialer: Arc<dyn Dialer>,
-    /// Sets the service for the other members: first that of a member that waits for its cluster, then that of the
-    /// running member.
+    /// Sets the service for the other members: first that of a member that waits for its cluster,
+    /// then that of the running member.
     pub serve: Serve,
     /// Wall clock, for identities and records.
     pub wall_clock: WallClock,
@@ -57,7 +58,8 @@ pub struct Environment {
 }
 
 impl Node {
-    /// Starts a member on the caller's runtime; returns when all that was committed before is applied again.
+    /// Starts a member on the caller's runtime; returns when all that was committed before is
+    /// applied again.
     ///
     /// # Errors
     ///
@@ -69,11 +71,22 @@ impl Node {
     async fn start_on_disk(config: Config) -> Result<Self, Failure> {
         // The port comes first, so that a port in use is reported before any data are touched.
         let peer_port = PeerPort::open(&config).await?;
-        let network = config.peer_tls.as_ref().map(Network::with_tls).transpose()?.unwrap_or_default();
-        let (data, has_others) = (DataDir(&config.data_dir), config.expects_others());
+        let network = config
+            .peer_tls
+            .as_ref()
+            .map(Network::with_tls)
+            .transpose()?
+            .unwrap_or_default();
+        let data = DataDir(&config.data_dir);
+        let has_others = config.expects_others();
         data.create()?;
-        let failed = |source| Failure::DataDir { path: config.data_dir.clone(), source };
-        data.settle().and_then(|()| log_dir::check(&config.data_dir.join(LOG))).map_err(failed)?;
+        let failed = |source| Failure::DataDir {
+            path: config.data_dir.clone(),
+            source,
+        };
+        data.settle()
+            .and_then(|()| log_dir::check(&config.data_dir.join(LOG)))
+            .map_err(failed)?;
         force_new_cluster(&config, &network).await?;
         let serve: Serve = match &peer_port {
             Some(port) => port.serve(),
@@ -100,7 +113,9 @@ impl Node {
             node.stop().await?;
             return Err(Failure::NoPeerPort);
         }
-        if node.handle.config().upkeep.checks_at_start && node.handle.inner().comparison.finds_difference().await {
+        if node.handle.config().upkeep.checks_at_start
+            && node.handle.inner().comparison.finds_difference().await
+        {
             node.stop().await?;
             return Err(Failure::OtherData);
         }
@@ -111,12 +126,17 @@ impl Node {
     async fn start_on(config: Config, network: Network, serve: Serve) -> Result<Self, Failure> {
         let log_dir = config.data_dir.join(LOG);
         if let Some(wal_dir) = &config.wal_dir {
-            let failed = |source| Failure::WalDir { path: wal_dir.clone(), source };
+            let failed = |source| Failure::WalDir {
+                path: wal_dir.clone(),
+                source,
+            };
             log_dir::link_dir(&log_dir, wal_dir, log_dir::CURRENT).map_err(failed)?;
         }
         let path = config.data_dir.join(STATE);
         let place = FjallPlace::at(&path).map_err(|fault| match fault {
-            state::Fault::Locked(_) => Failure::InUse { path: config.data_dir.clone() },
+            state::Fault::Locked(_) => Failure::InUse {
+                path: config.data_dir.clone(),
+            },
             source => Failure::Store { path, source },
         })?;
         let environment = Environment {
@@ -130,30 +150,48 @@ impl Node {
         Self::start_in(config, environment).await
     }
 
-    /// Starts a member in an environment that the caller provides. One without data returns when it belongs to a
-    /// cluster.
+    /// Starts a member in an environment that the caller provides. One without data returns when it
+    /// belongs to a cluster.
     ///
     /// # Errors
     ///
     /// [`Failure`]; nothing runs then.
-    pub fn start_in(config: Config, environment: Environment) -> BoxFuture<'static, Result<Self, Failure>> {
+    pub fn start_in(
+        config: Config,
+        environment: Environment,
+    ) -> BoxFuture<'static, Result<Self, Failure>> {
         Box::pin(Self::start_parts(config, environment))
     }
 
     async fn start_parts(mut config: Config, environment: Environment) -> Result<Self, Failure> {
-        let Environment { log, place, dialer, serve, wall_clock, disks } = environment;
+        let Environment {
+            log,
+            place,
+            dialer,
+            serve,
+            wall_clock,
+            disks,
+        } = environment;
         let execution = log.execution.clone();
         let metrics = Arc::new(Metrics::default());
         let log = log.observed_by(Arc::clone(&metrics) as _);
         let log = execution.blocking(move || log.open()).await??;
-        let (log, machine, founding) = find_place(&mut config, log, Arc::clone(&place), &*dialer, &serve).await?;
-        let (identity, reader) = (founding.identity, machine.reader());
+        let (log, machine, founding) =
+            find_place(&mut config, log, Arc::clone(&place), &*dialer, &serve).await?;
+        let identity = founding.identity;
+        let reader = machine.reader();
         let history = StateHistory(reader.clone());
         let (hub, watch_hub) = Hub::new(history, config.watch_progress_interval, reads(&execution));
         let applied = machine.applied().0.unwrap_or_default().index;
         let (rights, changes) = AuthChangeNotifier::new(reader.clone());
-        let (authentication, simple_tokens) = Authentication::new(&config, execution.clone(), applied, changes)?;
-        let (sink, followers) = ApplyFanout::new(hub.clone(), Arc::clone(&metrics), Arc::clone(&simple_tokens), rights);
+        let (authentication, simple_tokens) =
+            Authentication::new(&config, execution.clone(), applied, changes)?;
+        let (sink, followers) = ApplyFanout::new(
+            hub.clone(),
+            Arc::clone(&metrics),
+            Arc::clone(&simple_tokens),
+            rights,
+        );
         let (report, faults) = mpsc::channel(1);
         let reports = report.clone();
         let parts = consensus::Parts {
@@ -169,18 +207,50 @@ impl Node {
         // The log was applied again, with tokens that may have expired since.
         simple_tokens.forget();
         let ids = IdSource::new(identity.member, wall_clock(), consensus::secret());
-        let proposer =
-            Arc::new(Proposer::new(&config, consensus.clone(), reader.clone(), ids, wall_clock, Arc::clone(&metrics)));
-        let context = Context { identity, execution, consensus, proposer, reader, metrics };
+        let proposer = Arc::new(Proposer::new(
+            &config,
+            consensus.clone(),
+            reader.clone(),
+            ids,
+            wall_clock,
+            Arc::clone(&metrics),
+        ));
+        let context = Context {
+            identity,
+            execution,
+            consensus,
+            proposer,
+            reader,
+            metrics,
+        };
         let (stop, stopping) = latest::channel(false);
         let mut tasks = Tasks::new(stopping.clone());
         tasks.spawn_to_end("watch hub", watch_hub.run(stopping.clone()));
-        let handle = spawn_services(config, context, authentication, hub, followers, stopping, &mut tasks);
+        let handle = spawn_services(
+            config,
+            context,
+            authentication,
+            hub,
+            followers,
+            stopping,
+            &mut tasks,
+        );
         let announced = announcement::spawn(&handle, &mut tasks);
-        tasks.spawn("watch of the store", store_health::run(handle.context().clone(), report));
+        tasks.spawn(
+            "watch of the store",
+            store_health::run(handle.context().clone(), report),
+        );
         maintenance::spawn(&handle, disks, &mut tasks);
         serve(started.peer);
-        Ok(Self { handle, consensus: started.tasks, announced, stop, peer_port: None, tasks, faults })
+        Ok(Self {
+            handle,
+            consensus: started.tasks,
+            announced,
+            stop,
+            peer_port: None,
+            tasks,
+            faults,
+        })
     }
 }
 
@@ -197,7 +267,10 @@ fn spawn_services(
     let waiters = waiters::spawn(&context, followers.waiters, tasks);
     let keeper = keeper::spawn(&context, followers.keeper, config.election_timeout, tasks);
     let comparison = corruption::serve(&context);
-    let timer_clock = TimerClock { context: context.clone(), facts: followers.timers };
+    let timer_clock = TimerClock {
+        context: context.clone(),
+        facts: followers.timers,
+    };
     tasks.spawn("clock of timers", timer_clock.run());
     Handle::new(Inner {
         config,

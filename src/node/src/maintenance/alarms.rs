@@ -13,10 +13,16 @@ impl Maintenance<'_> {
     ///
     /// [`Error::Fault`].
     pub fn alarms(self) -> Result<Vec<Alarm>, Error> {
-        Ok(self.handle.context().reader.alarms().map_err(ReadError::from)?)
+        Ok(self
+            .handle
+            .context()
+            .reader
+            .alarms()
+            .map_err(ReadError::from)?)
     }
 
-    /// Raises or ends an alarm. Returns the store's revision, and the alarm concerned, if it exists or did.
+    /// Raises or ends an alarm. Returns the store's revision, and the alarm concerned, if it exists
+    /// or did.
     ///
     /// # Errors
     ///
@@ -26,7 +32,11 @@ impl Maintenance<'_> {
         identity: Identity,
         change: AlarmChange,
     ) -> Result<(Revision, Option<Alarm>), Error> {
-        match self.handle.propose(identity, Command::Alarm(change)).await? {
+        match self
+            .handle
+            .propose(identity, Command::Alarm(change))
+            .await?
+        {
             (revision, Outcome::Alarm(alarm)) => Ok((revision, alarm)),
             (_, other) => unreachable!("a change of an alarm was answered by {other:?}"),
         }

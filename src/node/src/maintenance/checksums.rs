@@ -7,29 +7,43 @@ use crate::error::Error;
 use crate::sub_handles::Maintenance;
 
 impl Maintenance<'_> {
-    /// A checksum of all keys with their history as of `revision` (zero: now), equal on all members that agree on it:
-    /// (checksum, revision hashed, compact revision).
+    /// A checksum of all keys with their history as of `revision` (zero: now), equal on all members
+    /// that agree on it: (checksum, revision hashed, compact revision).
     ///
     /// # Errors
     ///
     /// [`model::Rejection::Compacted`], [`model::Rejection::FutureRevision`]; see [`Error`].
     pub async fn hash_kv(self, revision: Revision) -> Result<state::HashKv, Error> {
         let begun = Instant::now();
-        let hash = self.handle.read_on_thread(&Identity::cluster(), move |reader| reader.hash_kv(revision)).await?;
-        self.handle.context().metrics.hashes.observe(begun.elapsed());
+        let hash = self
+            .handle
+            .read_on_thread(&Identity::cluster(), move |reader| reader.hash_kv(revision))
+            .await?;
+        self.handle
+            .context()
+            .metrics
+            .hashes
+            .observe(begun.elapsed());
         Ok(hash)
     }
 
-    /// A checksum of the whole state, leases included: comparable between members that have applied the same entries and are applying
-    /// none.
+    /// A checksum of the whole state, leases included: comparable between members that have applied
+    /// the same entries and are applying none.
     ///
     /// # Errors
     ///
     /// See [`Error`].
     pub async fn hash(self) -> Result<u32, Error> {
         let begun = Instant::now();
-        let hash = self.handle.read_on_thread(&Identity::cluster(), |reader| Ok(reader.hash()?)).await?;
-        self.handle.context().metrics.whole_hashes.observe(begun.elapsed());
+        let hash = self
+            .handle
+            .read_on_thread(&Identity::cluster(), |reader| Ok(reader.hash()?))
+            .await?;
+        self.handle
+            .context()
+            .metrics
+            .whole_hashes
+            .observe(begun.elapsed());
         Ok(hash)
     }
 }

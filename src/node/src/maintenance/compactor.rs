@@ -22,14 +22,22 @@ const PERIOD_MAX: Duration = Duration::from_secs(3600);
 const SAMPLES_PER_PERIOD: u32 = 10;
 
 impl Maintenance<'_> {
-    /// Drops the versions that were superseded at or before `revision`. With `physical`, waits until they are deleted
-    /// from the disk. Returns the store's revision.
+    /// Drops the versions that were superseded at or before `revision`. With `physical`, waits
+    /// until they are deleted from the disk. Returns the store's revision.
     ///
     /// # Errors
     ///
     /// [`model::Rejection::Compacted`], [`model::Rejection::FutureRevision`]; see [`Error`].
-    pub async fn compact(self, identity: Identity, revision: Revision, physical: bool) -> Result<Revision, Error> {
-        let (header, _) = self.handle.propose(identity, Command::Compact { revision }).await?;
+    pub async fn compact(
+        self,
+        identity: Identity,
+        revision: Revision,
+        physical: bool,
+    ) -> Result<Revision, Error> {
+        let (header, _) = self
+            .handle
+            .propose(identity, Command::Compact { revision })
+            .await?;
         if physical {
             self.wait_until_cleaned(revision).await?;
         }
@@ -76,10 +84,16 @@ async fn compact(context: &Context, term: Term, revision: Revision) {
     if revision <= context.reader.compact_revision() {
         return;
     }
-    match context.proposer.propose_as_leader(term, Command::Compact { revision }).await {
+    match context
+        .proposer
+        .propose_as_leader(term, Command::Compact { revision })
+        .await
+    {
         Ok(_) => tracing::info!(revision = revision.get(), "compacted history"),
         Err(Error::Rejected(Rejection::Compacted)) => {}
-        Err(error) => tracing::warn!(revision = revision.get(), %error, "could not compact, will try again"),
+        Err(error) => {
+            tracing::warn!(revision = revision.get(), %error, "could not compact, will try again")
+        }
     }
 }
 
@@ -96,12 +110,13 @@ impl Schedule {
     fn tick(&mut self, mode: AutoCompaction, current: Revision, now: Instant) -> Option<Revision> {
         match mode {
             AutoCompaction::Off => None,
-            AutoCompaction::Revisions(keep) => {
-                Some(Revision::new(current.get() - keep)).filter(|revision| *revision > Revision::ZERO)
-            }
+            AutoCompaction::Revisions(keep) => Some(Revision::new(current.get() - keep))
+                .filter(|revision| *revision > Revision::ZERO),
             AutoCompaction::Periodic(period) => {
                 self.samples.push_back((now, current));
-                let due = self.last.is_none_or(|last| now >= last + period.min(PERIOD_MAX));
+                let due = self
+                    .last
+                    .is_none_or(|last| now >= last + period.min(PERIOD_MAX));
                 let mut target = None;
                 while let Some((seen, revision)) = self.samples.front().copied()
                     && now >= seen + period
@@ -126,7 +141,8 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    /// Ticks every sixth minute while the revision grows by ten a tick; returns (tick, revision compacted to).
+    /// Ticks every sixth minute while the revision grows by ten a tick; returns (tick, revision
+    /// compacted to).
     fn compactions(period: Duration, ticks: u32) -> Vec<(u32, i64)> {
         let start = Instant::now();
         let mut schedule = Schedule::default();
@@ -134,7 +150,11 @@ mod tests {
         (0..ticks)
             .filter_map(|tick| {
                 let current = Revision::new(i64::from(tick) * 10 + 1);
-                let target = schedule.tick(AutoCompaction::Periodic(period), current, start + step * tick)?;
+                let target = schedule.tick(
+                    AutoCompaction::Periodic(period),
+                    current,
+                    start + step * tick,
+                )?;
                 Some((tick, target.get()))
             })
             .collect()
@@ -147,19 +167,31 @@ mod tests {
 
     #[test]
     fn by_age_long_periods_compact_hourly() {
-        assert_eq!(compactions(2 * HOUR, 41), vec![(20, 1), (30, 101), (40, 201)]);
+        assert_eq!(
+            compactions(2 * HOUR, 41),
+            vec![(20, 1), (30, 101), (40, 201)]
+        );
     }
 
     #[test]
     fn by_revisions_the_newest_stay() {
         let mut schedule = Schedule::default();
-        let mut tick = |current| schedule.tick(AutoCompaction::Revisions(100), Revision::new(current), Instant::now());
+        let mut tick = |current| {
+            schedule.tick(
+                AutoCompaction::Revisions(100),
+                Revision::new(current),
+                Instant::now(),
+            )
+        };
         assert_eq!(tick(100), None);
         assert_eq!(tick(150), Some(Revision::new(50)));
     }
 
     #[test]
     fn off_is_off() {
-        assert_eq!(Schedule::default().tick(AutoCompaction::Off, Revision::new(9), Instant::now()), None);
+        assert_eq!(
+            Schedule::default().tick(AutoCompaction::Off, Revision::new(9), Instant::now()),
+            None
+        );
     }
 }

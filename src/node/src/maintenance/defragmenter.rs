@@ -1,5 +1,6 @@
-//! Defragmentation on request: rewrites the store in the background, one part after the other, while the member serves. It is rarely needed,
-//! because the store merges its tables by itself. Much garbage is removed without a request, because it slows down scans.
+//! Defragmentation on request: rewrites the store in the background, one part after the other,
+//! while the member serves. It is rarely needed, because the store merges its tables by itself.
+//! Much garbage is removed without a request, because it slows down scans.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,7 +17,8 @@ use crate::sub_handles::Maintenance;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Maintenance<'_> {
-    /// Starts to rewrite the store, and does not wait for it. A request during a run starts the next run.
+    /// Starts to rewrite the store, and does not wait for it. A request during a run starts the
+    /// next run.
     pub fn defragment(self) {
         self.handle.inner().defragment.notify_one();
     }
@@ -24,15 +26,21 @@ impl Maintenance<'_> {
 
 /// Removes the garbage from the store.
 async fn remove_garbage(context: &Context) {
-    let (reader, started) = (context.reader.clone(), Instant::now());
-    match context.execution.blocking(move || reader.remove_garbage()).await {
+    let reader = context.reader.clone();
+    let started = Instant::now();
+    match context
+        .execution
+        .blocking(move || reader.remove_garbage())
+        .await
+    {
         Ok(Err(fault)) => tracing::error!(%fault, "could not remove deleted keys"),
         Ok(Ok(())) => tracing::debug!(took = ?started.elapsed(), "removed deleted keys"),
         Err(_stopped) => {}
     }
 }
 
-/// Rewrites the store after each request. The end of the process aborts a rewrite in progress, which loses no data.
+/// Rewrites the store after each request. The end of the process aborts a rewrite in progress,
+/// which loses no data.
 pub(crate) async fn run(context: Context, wanted: Arc<Notify>) {
     let mut checks = interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -56,15 +64,27 @@ pub(crate) async fn run(context: Context, wanted: Arc<Notify>) {
         }
         tracing::info!("defragmenting");
         let started = Instant::now();
-        context.metrics.defragmentations_under_way.fetch_add(1, Ordering::Relaxed);
-        // The memory is flushed first, so that the versions that it supersedes on disk can be removed.
+        context
+            .metrics
+            .defragmentations_under_way
+            .fetch_add(1, Ordering::Relaxed);
+        // The memory is flushed first, so that the versions that it supersedes on disk can be
+        // removed.
         let flushed = context.consensus.flush().await;
         let reader = context.reader.clone();
-        let rewritten = context.execution.blocking(move || reader.compact_storage()).await;
-        context.metrics.defragmentations_under_way.fetch_sub(1, Ordering::Relaxed);
+        let rewritten = context
+            .execution
+            .blocking(move || reader.compact_storage())
+            .await;
+        context
+            .metrics
+            .defragmentations_under_way
+            .fetch_sub(1, Ordering::Relaxed);
         context.metrics.defragmentations.observe(started.elapsed());
         match (flushed, rewritten) {
-            (Ok(()), Ok(Ok(()))) => tracing::info!(took = ?started.elapsed(), "finished defragmenting"),
+            (Ok(()), Ok(Ok(()))) => {
+                tracing::info!(took = ?started.elapsed(), "finished defragmenting")
+            }
             (Err(error), _) | (_, Err(error)) => tracing::warn!(%error, "could not defragment"),
             (_, Ok(Err(fault))) => tracing::error!(%fault, "could not defragment"),
         }

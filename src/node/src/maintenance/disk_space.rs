@@ -1,7 +1,7 @@
 //! Free space of the disks that a member writes to.
 //!
-//! A member that cannot write its log ends. So a disk counts as full while deletes, compactions and the store's merges, which free space, can
-//! still be written.
+//! A member that cannot write its log ends. So a disk counts as full while deletes, compactions and
+//! the store's merges, which free space, can still be written.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,7 +16,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// Percentage of a disk that has to stay free.
 const KEPT_PERCENT: u64 = 5;
 
-/// Minimum and maximum of that in bytes. The minimum is enough for a log segment and a flush, the maximum for large merges.
+/// Minimum and maximum of that in bytes. The minimum is enough for a log segment and a flush, the
+/// maximum for large merges.
 const KEPT_BYTES: (u64, u64) = (192 << 20, 512 << 20);
 
 /// Divisor for small disks: a quarter stays free.
@@ -62,10 +63,13 @@ fn full(disk: &Path, had_room: bool) -> Option<(&Path, Space)> {
     is_full(space, had_room).then_some((disk, space))
 }
 
-/// Whether a disk counts as full. A disk that was full needs half as much free space again, or it would be full again at once.
+/// Whether a disk counts as full. A disk that was full needs half as much free space again, or it
+/// would be full again at once.
 fn is_full(space: Space, had_room: bool) -> bool {
     let (least, most) = KEPT_BYTES;
-    let kept = (space.total / 100 * KEPT_PERCENT).clamp(least, most).min(space.total / KEPT_OF_SMALL);
+    let kept = (space.total / 100 * KEPT_PERCENT)
+        .clamp(least, most)
+        .min(space.total / KEPT_OF_SMALL);
     space.free < if had_room { kept } else { kept + kept / 2 }
 }
 
@@ -75,18 +79,40 @@ mod tests {
 
     #[test]
     fn a_disk_is_full_before_its_last_bytes() {
-        let is_full =
-            |free: u64, total: u64, had_room| is_full(Space { free: free << 20, total: total << 20 }, had_room);
-        assert!(!is_full(512, 1 << 20, true) && is_full(511, 1 << 20, true), "512 MiB of a terabyte");
-        assert!(!is_full(192, 1 << 10, true) && is_full(191, 1 << 10, true), "192 MiB of a gigabyte");
-        assert!(!is_full(32, 128, true) && is_full(31, 128, true), "a quarter of a small one");
-        assert!(is_full(287, 1 << 10, false) && !is_full(288, 1 << 10, false), "and half as much again to have room");
+        let is_full = |free: u64, total: u64, had_room| {
+            is_full(
+                Space {
+                    free: free << 20,
+                    total: total << 20,
+                },
+                had_room,
+            )
+        };
+        assert!(
+            !is_full(512, 1 << 20, true) && is_full(511, 1 << 20, true),
+            "512 MiB of a terabyte"
+        );
+        assert!(
+            !is_full(192, 1 << 10, true) && is_full(191, 1 << 10, true),
+            "192 MiB of a gigabyte"
+        );
+        assert!(
+            !is_full(32, 128, true) && is_full(31, 128, true),
+            "a quarter of a small one"
+        );
+        assert!(
+            is_full(287, 1 << 10, false) && !is_full(288, 1 << 10, false),
+            "and half as much again to have room"
+        );
     }
 
     #[test]
     fn what_cannot_be_looked_at_has_room() {
         let (has_room, seen) = latest::channel(true);
-        let watch = DiskSpaceWatch { disks: vec!["/no/such/disk".into()], has_room };
+        let watch = DiskSpaceWatch {
+            disks: vec!["/no/such/disk".into()],
+            has_room,
+        };
         watch.look();
         assert!(!seen.has_changed().unwrap());
     }

@@ -1,7 +1,8 @@
-//! Maintenance: the tasks by which a member, without a request, keeps its history, disk space, quota and data in order.
+//! Maintenance: the tasks by which a member, without a request, keeps its history, disk space,
+//! quota and data in order.
 //!
-//! Each file has one task or one administrative call. A task that changes the replicated state does so only while its member leads, through a
-//! proposal.
+//! Each file has one task or one administrative call. A task that changes the replicated state does
+//! so only while its member leads, through a proposal.
 
 pub(crate) mod alarms;
 pub(crate) mod checksums;
@@ -28,9 +29,11 @@ use crate::maintenance::store_quota::QuotaWatch;
 use crate::tasks::Tasks;
 use crate::traffic::note_steps;
 
-/// Spawns the tasks that the settings ask for. `disks` are paths, one on each disk that the member writes to.
+/// Spawns the tasks that the settings ask for. `disks` are paths, one on each disk that the member
+/// writes to.
 pub(crate) fn spawn(handle: &Handle, disks: Vec<PathBuf>, tasks: &mut Tasks) {
-    let (context, config) = (handle.context(), handle.config());
+    let context = handle.context();
+    let config = handle.config();
     let wanted = Arc::clone(&handle.inner().defragment);
     tasks.spawn("defragmenter", defragmenter::run(context.clone(), wanted));
     tasks.spawn("raise of the level", level_raise::run(context.clone()));
@@ -40,18 +43,42 @@ pub(crate) fn spawn(handle: &Handle, disks: Vec<PathBuf>, tasks: &mut Tasks) {
         metrics: Arc::clone(&context.metrics),
         disks: disks.clone(),
     }));
-    tasks.spawn("notes of the traffic", note_steps(Arc::clone(&context.metrics), Arc::clone(&context.proposer)));
+    tasks.spawn(
+        "notes of the traffic",
+        note_steps(Arc::clone(&context.metrics), Arc::clone(&context.proposer)),
+    );
     let upkeep = config.upkeep;
     let (room, has_room) = latest::channel(true);
     if !disks.is_empty() {
-        tasks.spawn("watch of the disks", DiskSpaceWatch { disks, has_room: room }.run());
+        tasks.spawn(
+            "watch of the disks",
+            DiskSpaceWatch {
+                disks,
+                has_room: room,
+            }
+            .run(),
+        );
     }
-    tasks.spawn("watch of the space", QuotaWatch { context: context.clone(), upkeep, has_room }.run());
+    tasks.spawn(
+        "watch of the space",
+        QuotaWatch {
+            context: context.clone(),
+            upkeep,
+            has_room,
+        }
+        .run(),
+    );
     if let Some(every) = upkeep.corrupt_check_interval {
         let comparison = handle.inner().comparison.clone();
-        tasks.spawn("watch against corruption", corruption::run(context.clone(), comparison, every));
+        tasks.spawn(
+            "watch against corruption",
+            corruption::run(context.clone(), comparison, every),
+        );
     }
     if config.auto_compaction != AutoCompaction::Off {
-        tasks.spawn("compactor", compactor::run(context.clone(), config.auto_compaction));
+        tasks.spawn(
+            "compactor",
+            compactor::run(context.clone(), config.auto_compaction),
+        );
     }
 }

@@ -7,7 +7,8 @@ use state::{Outcome, PageBounds, ReadError, Reader, Tenant};
 use crate::error::Error;
 use crate::sub_handles::Namespaces;
 
-/// Number of keys that are read together to find the next namespace. The first key is enough, unless it is in no namespace.
+/// Number of keys that are read together to find the next namespace. The first key is enough,
+/// unless it is in no namespace.
 const KEYS_AT_ONCE: usize = 16;
 
 /// A part of the list of namespaces.
@@ -28,12 +29,13 @@ impl Namespaces<'_> {
         self.handle.context().reader.tenant(namespace.as_bytes())
     }
 
-    /// The namespaces after `after`, at most `limit`: those that have keys at a revision (zero: now), or a quota. The duration does not depend on
-    /// the number of their keys.
+    /// The namespaces after `after`, at most `limit`: those that have keys at a revision (zero:
+    /// now), or a quota. The duration does not depend on the number of their keys.
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_root`](crate::AccessControl::permit_root); [`model::Rejection::Compacted`]; see [`Error`].
+    /// As [`AccessControl::permit_root`](crate::AccessControl::permit_root);
+    /// [`model::Rejection::Compacted`]; see [`Error`].
     pub async fn list(
         self,
         identity: &Identity,
@@ -43,58 +45,108 @@ impl Namespaces<'_> {
     ) -> Result<NamePage, Error> {
         self.handle.confirm_reads().await?;
         self.handle.auth().permit_root(identity)?;
-        let revision = if revision > Revision::ZERO { revision } else { self.handle.revision() };
-        self.handle.read_on_thread(identity, move |reader| names(reader, revision, &after, limit)).await
+        let revision = if revision > Revision::ZERO {
+            revision
+        } else {
+            self.handle.revision()
+        };
+        self.handle
+            .read_on_thread(identity, move |reader| {
+                names(reader, revision, &after, limit)
+            })
+            .await
     }
 
-    /// Sets or removes the quota of a namespace. Before its first quota applies, all its keys are counted. Writes wait for that: about a second
-    /// for a million keys.
+    /// Sets or removes the quota of a namespace. Before its first quota applies, all its keys are
+    /// counted. Writes wait for that: about a second for a million keys.
     ///
     /// # Errors
     ///
     /// As [`AccessControl::permit_root`](crate::AccessControl::permit_root); see [`Error`].
     pub async fn set_quota(self, identity: Identity, change: SetQuota) -> Result<Revision, Error> {
-        match self.handle.propose(identity, Command::SetQuota(change)).await? {
+        match self
+            .handle
+            .propose(identity, Command::SetQuota(change))
+            .await?
+        {
             (revision, Outcome::QuotaSet) => Ok(revision),
             (_, other) => unreachable!("a quota was answered by {other:?}"),
         }
     }
 }
 
-fn names(reader: &Reader, revision: Revision, after: &str, limit: usize) -> Result<NamePage, ReadError> {
+fn names(
+    reader: &Reader,
+    revision: Revision,
+    after: &str,
+    limit: usize,
+) -> Result<NamePage, ReadError> {
     let mut names = Vec::new();
     let mut start = behind(after);
     while names.len() <= limit {
-        let Some(name) = first_with_keys(reader, revision, start)? else { break };
+        let Some(name) = first_with_keys(reader, revision, start)? else {
+            break;
+        };
         start = behind(&name);
         names.push(name);
     }
-    let with_quotas = reader.tenants().into_iter().map(|(name, _)| String::from_utf8_lossy(&name).into_owned());
+    let with_quotas = reader
+        .tenants()
+        .into_iter()
+        .map(|(name, _)| String::from_utf8_lossy(&name).into_owned());
     names.extend(with_quotas.filter(|name| keys_of(name) > keys_of(after)));
     names.sort_by_cached_key(|name| keys_of(name));
     names.dedup();
     let more = names.len() > limit;
     names.truncate(limit);
-    Ok(NamePage { names, more, revision })
+    Ok(NamePage {
+        names,
+        more,
+        revision,
+    })
 }
 
 /// Prefix of the keys of a namespace; without a name, the prefix of all namespaces.
 fn keys_of(name: &str) -> String {
-    if name.is_empty() { "/".to_owned() } else { format!("/{name}/") }
+    if name.is_empty() {
+        "/".to_owned()
+    } else {
+        format!("/{name}/")
+    }
 }
 
 /// Start of the keys in the namespaces after `name`: `0` follows the slash in byte order.
 fn behind(name: &str) -> Bytes {
-    if name.is_empty() { Bytes::from_static(b"/") } else { format!("/{name}0").into() }
+    if name.is_empty() {
+        Bytes::from_static(b"/")
+    } else {
+        format!("/{name}0").into()
+    }
 }
 
 /// Returns the first namespace with a key from `start` on whose name is valid UTF-8.
-fn first_with_keys(reader: &Reader, revision: Revision, start: Bytes) -> Result<Option<String>, ReadError> {
-    let bounds = PageBounds { keys_max: KEYS_AT_ONCE, bytes_max: usize::MAX, keys_only: true };
-    let name_of = |key: &[u8]| String::from_utf8(namespace_of(key)?.0.to_vec()).ok().filter(|name| !name.is_empty());
+fn first_with_keys(
+    reader: &Reader,
+    revision: Revision,
+    start: Bytes,
+) -> Result<Option<String>, ReadError> {
+    let bounds = PageBounds {
+        keys_max: KEYS_AT_ONCE,
+        bytes_max: usize::MAX,
+        keys_only: true,
+    };
+    let name_of = |key: &[u8]| {
+        String::from_utf8(namespace_of(key)?.0.to_vec())
+            .ok()
+            .filter(|name| !name.is_empty())
+    };
     let mut next = Some(start);
     while let Some(start) = next {
-        let page = reader.page(&KeyRange::from_wire(start, Bytes::from_static(b"0")), revision, bounds)?;
+        let page = reader.page(
+            &KeyRange::from_wire(start, Bytes::from_static(b"0")),
+            revision,
+            bounds,
+        )?;
         if let Some(name) = page.kvs.iter().find_map(|kv| name_of(&kv.key)) {
             return Ok(Some(name));
         }

@@ -1,7 +1,8 @@
 //! Watch for a store that fails to read while its member runs.
 //!
-//! A member of a larger cluster ends then: its next start checks the store, and fetches the state of another member if the store is damaged. A
-//! single member continues with the readable data, because no other member has more. So does a member whose store was damaged at its start: no
+//! A member of a larger cluster ends then: its next start checks the store, and fetches the state
+//! of another member if the store is damaged. A single member continues with the readable data,
+//! because no other member has more. So does a member whose store was damaged at its start: no
 //! other member had a better state then.
 
 use std::time::Duration;

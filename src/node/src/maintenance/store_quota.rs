@@ -1,17 +1,21 @@
-//! Quota of the store: a bound on the bytes of live keys and values. History may use twice as much, so that writing one key again and again
-//! cannot fill the disk. Deletes free live space and compactions free history, without defragmentation.
+//! Quota of the store: a bound on the bytes of live keys and values. History may use twice as much,
+//! so that writing one key again and again cannot fill the disk. Deletes free live space and
+//! compactions free history, without defragmentation.
 //!
-//! Each member applies its own quota to its proposals, never to committed entries. Once an alarm is in the log, all members refuse commands that
-//! take space. The leader raises the alarm when recipes have filled the store, and ends it when there is space again.
+//! Each member applies its own quota to its proposals, never to committed entries. Once an alarm is
+//! in the log, all members refuse commands that take space. The leader raises the alarm when
+//! recipes have filled the store, and ends it when there is space again.
 //!
-//! Each member also reports in the log that its disk is nearly full. Such a member gives up leadership. Writes are refused only when the members
-//! with free disk space are no majority.
+//! Each member also reports in the log that its disk is nearly full. Such a member gives up
+//! leadership. Writes are refused only when the members with free disk space are no majority.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::Leadership;
-use model::{Alarm, AlarmCause, AlarmChange, AlarmKind, Command, Identity, KeyRange, MemberId, Rejection};
+use model::{
+    Alarm, AlarmCause, AlarmChange, AlarmKind, Command, Identity, KeyRange, MemberId, Rejection,
+};
 use state::Reader;
 use tokio::sync::watch as latest;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -24,10 +28,12 @@ use crate::sub_handles::Maintenance;
 /// Interval of the checks. The disks of this member are checked more often.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time for which a leader whose disk is nearly full tries to transfer its leadership before the next check.
+/// Time for which a leader whose disk is nearly full tries to transfer its leadership before the
+/// next check.
 const HAND_OVER: Duration = Duration::from_secs(1);
 
-/// Percentage of the quota below which the alarm ends. With a higher value, the alarm would return at once.
+/// Percentage of the quota below which the alarm ends. With a higher value, the alarm would return
+/// at once.
 const FREE_PERCENT: u64 = 95;
 
 /// Percentage of the quota above which the log shows a warning.
@@ -37,22 +43,35 @@ impl Maintenance<'_> {
     /// Number of keys in the local state, without deleted ones.
     #[must_use]
     pub fn key_count(self) -> i64 {
-        self.handle.context().reader.size_around(&KeyRange::From(Bytes::new())).keys
+        self.handle
+            .context()
+            .reader
+            .size_around(&KeyRange::From(Bytes::new()))
+            .keys
     }
 
     /// Refuses a command that exceeds the quota, and raises the alarm on all members.
     pub(crate) async fn admit_space(self, command: &Command) -> Result<(), Rejection> {
         let cost = command.cost();
-        let Some(quota) = self.handle.inner().config.upkeep.quota_bytes else { return Ok(()) };
+        let Some(quota) = self.handle.inner().config.upkeep.quota_bytes else {
+            return Ok(());
+        };
         if cost == 0 || used(&self.handle.context().reader).saturating_add(cost) < quota {
             return Ok(());
         }
         let alarm = no_space(self.handle.context().identity.member);
         if !is_raised(&self.alarms().unwrap_or_default(), alarm) {
-            let raised =
-                Box::pin(self.handle.context().proposer.propose(Identity::cluster(), raise(alarm), None)).await;
+            let raised = Box::pin(self.handle.context().proposer.propose(
+                Identity::cluster(),
+                raise(alarm),
+                None,
+            ))
+            .await;
             match raised {
-                Ok(_) => tracing::warn!(quota, "the quota is used up: writes that take space are refused"),
+                Ok(_) => tracing::warn!(
+                    quota,
+                    "the quota is used up: writes that take space are refused"
+                ),
                 Err(error) => {
                     tracing::warn!(%error, "the quota is used up, and the alarm could not be raised on the other members")
                 }
@@ -61,13 +80,17 @@ impl Maintenance<'_> {
         Err(Rejection::NoSpace)
     }
 
-    /// Whether a majority of the members has too little disk space. If so, that is the reason why writes that take space are refused, and not
-    /// the quota.
+    /// Whether a majority of the members has too little disk space. If so, that is the reason why
+    /// writes that take space are refused, and not the quota.
     #[must_use]
     pub fn is_short_of_disk(self) -> bool {
         let alarms = self.alarms().unwrap_or_default();
         let members = self.handle.context().consensus.members();
-        let voters: Vec<MemberId> = members.iter().filter(|member| member.votes).map(|member| member.id).collect();
+        let voters: Vec<MemberId> = members
+            .iter()
+            .filter(|member| member.votes)
+            .map(|member| member.id)
+            .collect();
         is_short(&voters, |member| !is_raised(&alarms, pressure(member)))
     }
 }
@@ -101,7 +124,13 @@ impl QuotaWatch {
     }
 
     async fn look(&mut self, has_warned: &mut bool) {
-        let Context { identity, consensus, proposer, reader, .. } = &self.context;
+        let Context {
+            identity,
+            consensus,
+            proposer,
+            reader,
+            ..
+        } = &self.context;
         let member = identity.member;
         let alarms = match reader.alarms() {
             Ok(alarms) => alarms,
@@ -109,16 +138,28 @@ impl QuotaWatch {
         };
         let has_room = *self.has_room.borrow_and_update() && !consensus.lacks_room();
         let members = consensus.members();
-        let voters = members.iter().filter(|member| member.votes).map(|member| member.id);
+        let voters = members
+            .iter()
+            .filter(|member| member.votes)
+            .map(|member| member.id);
         let voters: Vec<MemberId> = voters.collect();
-        let fit = |id| if id == member { has_room } else { !is_raised(&alarms, pressure(id)) };
+        let fit = |id| {
+            if id == member {
+                has_room
+            } else {
+                !is_raised(&alarms, pressure(id))
+            }
+        };
         let is_short = is_short(&voters, fit);
-        // First, because a member that cannot write its state soon applies nothing, and its proposals stay unanswered.
+        // First, because a member that cannot write its state soon applies nothing, and its
+        // proposals stay unanswered.
         if !has_room && !is_short {
             consensus.hand_over(fit, Instant::now() + HAND_OVER).await;
         }
         self.tell_of_own_disk(&alarms, has_room).await;
-        let Leadership::Leader { term } = *consensus.leadership().borrow() else { return };
+        let Leadership::Leader { term } = *consensus.leadership().borrow() else {
+            return;
+        };
         let used = used(reader);
         if let Some(quota) = self.upkeep.quota_bytes {
             let is_tight = is_above(used, quota, WARN_PERCENT);
@@ -128,11 +169,19 @@ impl QuotaWatch {
             *has_warned = is_tight;
         }
         let is_member = |id| members.iter().any(|member| member.id == id);
-        for change in due(&alarms, member, used, is_short, self.upkeep).into_iter().chain(left(&alarms, is_member)) {
-            match proposer.propose_as_leader(term, Command::Alarm(change)).await {
+        for change in due(&alarms, member, used, is_short, self.upkeep)
+            .into_iter()
+            .chain(left(&alarms, is_member))
+        {
+            match proposer
+                .propose_as_leader(term, Command::Alarm(change))
+                .await
+            {
                 Ok(_) => tracing::warn!(?change, "the alarm about space has changed"),
                 Err(Error::Unavailable(_)) => {}
-                Err(error) => tracing::warn!(%error, "could not change the alarm about space, will try again"),
+                Err(error) => {
+                    tracing::warn!(%error, "could not change the alarm about space, will try again")
+                }
             }
         }
     }
@@ -142,54 +191,101 @@ impl QuotaWatch {
         let own = pressure(self.context.identity.member);
         let change = match (has_room, is_raised(alarms, own)) {
             (false, false) => raise(own),
-            (true, true) => Command::Alarm(AlarmChange::End { kind: own.kind, member: own.member }),
+            (true, true) => Command::Alarm(AlarmChange::End {
+                kind: own.kind,
+                member: own.member,
+            }),
             (false, true) | (true, false) => return,
         };
-        if let Err(error) = self.context.proposer.propose(Identity::cluster(), change, None).await {
+        if let Err(error) = self
+            .context
+            .proposer
+            .propose(Identity::cluster(), change, None)
+            .await
+        {
             tracing::warn!(%error, "could not report the state of this member's disk, will try again");
         }
     }
 }
 
-/// Changes that the leader proposes: raise its own alarm, or end those that a watch raised. `is_short`: the members with free disk space are no
-/// majority.
-fn due(alarms: &[Alarm], member: MemberId, used: u64, is_short: bool, upkeep: Upkeep) -> Vec<AlarmChange> {
+/// Changes that the leader proposes: raise its own alarm, or end those that a watch raised.
+/// `is_short`: the members with free disk space are no majority.
+fn due(
+    alarms: &[Alarm],
+    member: MemberId,
+    used: u64,
+    is_short: bool,
+    upkeep: Upkeep,
+) -> Vec<AlarmChange> {
     let own = no_space(member);
-    let is_above = |percent| upkeep.quota_bytes.is_some_and(|quota| is_above(used, quota, percent));
+    let is_above = |percent| {
+        upkeep
+            .quota_bytes
+            .is_some_and(|quota| is_above(used, quota, percent))
+    };
     if is_short || upkeep.quota_bytes.is_some_and(|quota| used >= quota) {
-        return if is_raised(alarms, own) { Vec::new() } else { vec![AlarmChange::Raise(own)] };
+        return if is_raised(alarms, own) {
+            Vec::new()
+        } else {
+            vec![AlarmChange::Raise(own)]
+        };
     }
     if !upkeep.frees_quota_alarm || is_above(FREE_PERCENT) {
         return Vec::new();
     }
-    let over = alarms.iter().filter(|alarm| alarm.kind == AlarmKind::NoSpace && alarm.cause == AlarmCause::Watch);
-    over.map(|alarm| AlarmChange::End { kind: alarm.kind, member: alarm.member }).collect()
+    let over = alarms
+        .iter()
+        .filter(|alarm| alarm.kind == AlarmKind::NoSpace && alarm.cause == AlarmCause::Watch);
+    over.map(|alarm| AlarmChange::End {
+        kind: alarm.kind,
+        member: alarm.member,
+    })
+    .collect()
 }
 
 /// Ends the disk alarms of members that have left the cluster.
-fn left(alarms: &[Alarm], is_member: impl Fn(MemberId) -> bool) -> impl Iterator<Item = AlarmChange> {
-    let left = alarms.iter().filter(move |alarm| alarm.kind == AlarmKind::DiskPressure && !is_member(alarm.member));
-    left.map(|alarm| AlarmChange::End { kind: alarm.kind, member: alarm.member })
+fn left(
+    alarms: &[Alarm],
+    is_member: impl Fn(MemberId) -> bool,
+) -> impl Iterator<Item = AlarmChange> {
+    let left = alarms
+        .iter()
+        .filter(move |alarm| alarm.kind == AlarmKind::DiskPressure && !is_member(alarm.member));
+    left.map(|alarm| AlarmChange::End {
+        kind: alarm.kind,
+        member: alarm.member,
+    })
 }
 
 /// Whether there is such an alarm, from any cause.
 fn is_raised(alarms: &[Alarm], alarm: Alarm) -> bool {
-    alarms.iter().any(|known| (known.kind, known.member) == (alarm.kind, alarm.member))
+    alarms
+        .iter()
+        .any(|known| (known.kind, known.member) == (alarm.kind, alarm.member))
 }
 
 const fn pressure(member: MemberId) -> Alarm {
-    Alarm { kind: AlarmKind::DiskPressure, member, cause: AlarmCause::Watch }
+    Alarm {
+        kind: AlarmKind::DiskPressure,
+        member,
+        cause: AlarmCause::Watch,
+    }
 }
 
 const fn no_space(member: MemberId) -> Alarm {
-    Alarm { kind: AlarmKind::NoSpace, member, cause: AlarmCause::Watch }
+    Alarm {
+        kind: AlarmKind::NoSpace,
+        member,
+        cause: AlarmCause::Watch,
+    }
 }
 
 const fn raise(alarm: Alarm) -> Command {
     Command::Alarm(AlarmChange::Raise(alarm))
 }
 
-/// Bytes that count against the quota. History counts half: otherwise deleting live keys, which turns them into history, would free nothing.
+/// Bytes that count against the quota. History counts half: otherwise deleting live keys, which
+/// turns them into history, would free nothing.
 fn used(reader: &Reader) -> u64 {
     reader.live_bytes().max(reader.history_bytes() / 2)
 }
@@ -212,42 +308,95 @@ mod tests {
     };
 
     fn alarm(member: MemberId, cause: AlarmCause) -> Alarm {
-        Alarm { kind: AlarmKind::NoSpace, member, cause }
+        Alarm {
+            kind: AlarmKind::NoSpace,
+            member,
+            cause,
+        }
     }
 
     #[test]
     fn a_full_store_raises_the_alarm_once() {
-        assert_eq!(due(&[], ME, 1000, false, UPKEEP), [AlarmChange::Raise(no_space(ME))]);
-        assert_eq!(due(&[alarm(ME, AlarmCause::Request)], ME, 1000, false, UPKEEP), []);
+        assert_eq!(
+            due(&[], ME, 1000, false, UPKEEP),
+            [AlarmChange::Raise(no_space(ME))]
+        );
+        assert_eq!(
+            due(&[alarm(ME, AlarmCause::Request)], ME, 1000, false, UPKEEP),
+            []
+        );
         assert_eq!(due(&[], ME, 999, false, UPKEEP), []);
     }
 
     #[test]
     fn so_does_a_majority_of_full_disks_until_there_is_room() {
-        let without_quota = Upkeep { quota_bytes: None, ..UPKEEP };
+        let without_quota = Upkeep {
+            quota_bytes: None,
+            ..UPKEEP
+        };
         for upkeep in [UPKEEP, without_quota] {
             let raised = alarm(ME, AlarmCause::Watch);
-            assert_eq!(due(&[pressure(ME)], ME, 0, true, upkeep), [AlarmChange::Raise(raised)]);
+            assert_eq!(
+                due(&[pressure(ME)], ME, 0, true, upkeep),
+                [AlarmChange::Raise(raised)]
+            );
             assert_eq!(due(&[raised, pressure(ME)], ME, 0, true, upkeep), []);
-            let end = AlarmChange::End { kind: AlarmKind::NoSpace, member: ME };
+            let end = AlarmChange::End {
+                kind: AlarmKind::NoSpace,
+                member: ME,
+            };
             assert_eq!(due(&[raised, pressure(OTHER)], ME, 0, false, upkeep), [end]);
         }
     }
 
     #[test]
     fn a_member_that_is_gone_has_no_full_disk() {
-        let alarms = [pressure(ME), pressure(OTHER), alarm(OTHER, AlarmCause::Watch)];
-        let end = AlarmChange::End { kind: AlarmKind::DiskPressure, member: OTHER };
+        let alarms = [
+            pressure(ME),
+            pressure(OTHER),
+            alarm(OTHER, AlarmCause::Watch),
+        ];
+        let end = AlarmChange::End {
+            kind: AlarmKind::DiskPressure,
+            member: OTHER,
+        };
         assert_eq!(left(&alarms, |id| id == ME).collect::<Vec<_>>(), [end]);
     }
 
     #[test]
     fn space_ends_what_a_quota_raised_and_nothing_else() {
-        let corrupt = Alarm { kind: AlarmKind::Corrupt, member: OTHER, cause: AlarmCause::Watch };
-        let alarms = [alarm(ME, AlarmCause::Request), alarm(OTHER, AlarmCause::Watch), corrupt];
-        let end = AlarmChange::End { kind: AlarmKind::NoSpace, member: OTHER };
+        let corrupt = Alarm {
+            kind: AlarmKind::Corrupt,
+            member: OTHER,
+            cause: AlarmCause::Watch,
+        };
+        let alarms = [
+            alarm(ME, AlarmCause::Request),
+            alarm(OTHER, AlarmCause::Watch),
+            corrupt,
+        ];
+        let end = AlarmChange::End {
+            kind: AlarmKind::NoSpace,
+            member: OTHER,
+        };
         assert_eq!(due(&alarms, ME, 950, false, UPKEEP), [end]);
-        assert_eq!(due(&alarms, ME, 951, false, UPKEEP), [], "it would be back at once");
-        assert_eq!(due(&alarms, ME, 0, false, Upkeep { frees_quota_alarm: false, ..UPKEEP }), []);
+        assert_eq!(
+            due(&alarms, ME, 951, false, UPKEEP),
+            [],
+            "it would be back at once"
+        );
+        assert_eq!(
+            due(
+                &alarms,
+                ME,
+                0,
+                false,
+                Upkeep {
+                    frees_quota_alarm: false,
+                    ..UPKEEP
+                }
+            ),
+            []
+        );
     }
 }

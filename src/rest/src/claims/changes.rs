@@ -1,4 +1,5 @@
-//! Changes of existing claims: amendments by their sessions, and requests of other clients to release or break a claim.
+//! Changes of existing claims: amendments by their sessions, and requests of other clients to
+//! release or break a claim.
 
 use std::iter::once;
 
@@ -9,8 +10,8 @@ use model::{KeyRange, RangeRequest, Rejection, Revision};
 use node::Claim;
 use recipes::names::SessionId;
 use recipes::{
-    Amend, AmendOutcome, Amendment, GiveUp, GiveUpExtent, GiveUpOutcome, Notify, NotifyOutcome, Release, ResourceKind,
-    contender_key, readers, sharers, writers,
+    Amend, AmendOutcome, Amendment, GiveUp, GiveUpExtent, GiveUpOutcome, Notify, NotifyOutcome,
+    Release, ResourceKind, contender_key, readers, sharers, writers,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -36,8 +37,9 @@ const REASON_BYTES_MAX: usize = 1024;
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"meta": {"pod": "billing-8"}}))]
 pub(crate) struct ClaimPatch {
-    /// Mode of a read-write lock. `shared` admits readers, and keeps place and token. `exclusive` is possible only for the single holder, and for a
-    /// reader only while no claim waits; the claim then gets a new token.
+    /// Mode of a read-write lock. `shared` admits readers, and keeps place and token. `exclusive`
+    /// is possible only for the single holder, and for a reader only while no claim waits; the
+    /// claim then gets a new token.
     pub(crate) mode: Option<Mode>,
     /// New `meta`: an object of at most 4096 bytes that other clients see beside the claim.
     #[schema(value_type = Option<serde_json::Map<String, Value>>)]
@@ -66,7 +68,9 @@ pub(crate) struct RevocationRequest {
 
 fn check_reason(reason: Option<&String>) -> Result<(), Problem> {
     if reason.is_some_and(|reason| reason.len() > REASON_BYTES_MAX) {
-        return Err(Problem::invalid(format!("a reason has at most {REASON_BYTES_MAX} bytes")));
+        return Err(Problem::invalid(format!(
+            "a reason has at most {REASON_BYTES_MAX} bytes"
+        )));
     }
     Ok(())
 }
@@ -82,7 +86,9 @@ pub(crate) async fn amend(
     let change = match (patch.mode, patch.meta) {
         (None, Some(meta)) => Amendment::Meta(meta_value(Some(meta))?),
         (Some(_), None) if resource.kind != ResourceKind::RwLocks => {
-            return Err(Problem::invalid("only claims on read-write locks have a mode"));
+            return Err(Problem::invalid(
+                "only claims on read-write locks have a mode",
+            ));
         }
         (Some(Mode::Shared), None) => Amendment::Downgrade(resource.prefix()),
         (Some(Mode::Exclusive), None) => Amendment::Upgrade(resource.prefix()),
@@ -95,11 +101,24 @@ pub(crate) async fn amend(
     }
     let token = token_in(&headers)?;
     let record = resource.claimable().record_key(session.lease());
-    let amended = rest.handle.run(caller.identity(), Amend { record, token, change }).await;
+    let amended = rest
+        .handle
+        .run(
+            caller.identity(),
+            Amend {
+                record,
+                token,
+                change,
+            },
+        )
+        .await;
     match amended.map_err(Problem::of_write)?.1 {
         AmendOutcome::Amended { .. } => {}
         AmendOutcome::NotPossible => {
-            let detail = format!("{}: the claim waits, or there are other claims", resource.name);
+            let detail = format!(
+                "{}: the claim waits, or there are other claims",
+                resource.name
+            );
             return Err(Problem::new(Kind::UpgradeNotPossible, detail));
         }
         AmendOutcome::NotHeld => return Err(not_found(&resource, session)),
@@ -107,15 +126,32 @@ pub(crate) async fn amend(
     }
     let claim = find(&rest, &caller, &resource, session).await?;
     let document = ClaimDocument::of(&rest, &caller, &resource, &claim).await;
-    Ok(reply(StatusCode::OK, claim.revision, [(ETAG, tag_of(&claim))], &document))
+    Ok(reply(
+        StatusCode::OK,
+        claim.revision,
+        [(ETAG, tag_of(&claim))],
+        &document,
+    ))
 }
 
-async fn find(rest: &Rest, caller: &Caller, resource: &Resource, session: SessionId) -> Result<Claim, Problem> {
-    let found = rest.handle.locks().claim_of(caller, &resource.claimable(), session.lease()).await;
-    found.map_err(Problem::of_claims)?.ok_or_else(|| not_found(resource, session))
+async fn find(
+    rest: &Rest,
+    caller: &Caller,
+    resource: &Resource,
+    session: SessionId,
+) -> Result<Claim, Problem> {
+    let found = rest
+        .handle
+        .locks()
+        .claim_of(caller, &resource.claimable(), session.lease())
+        .await;
+    found
+        .map_err(Problem::of_claims)?
+        .ok_or_else(|| not_found(resource, session))
 }
 
-/// Breaks a claim, and notifies its session if the notice can be attached to it. The session's other claims stay.
+/// Breaks a claim, and notifies its session if the notice can be attached to it. The session's
+/// other claims stay.
 pub(crate) async fn force(
     rest: Rest,
     caller: Caller,
@@ -131,9 +167,15 @@ pub(crate) async fn force(
         Ok(claim) => claim,
         // The lock may stay taken after its session. Then there is no session to notify.
         Err(problem) if problem.kind() == Kind::ClaimNotFound => {
-            let of = MemberPath { resource: resource.clone(), session };
+            let of = MemberPath {
+                resource: resource.clone(),
+                session,
+            };
             let released = release(rest.clone(), caller.clone(), of, None, headers).await?;
-            Box::pin(break_unlisted(&rest, &caller, &resource, session, seen, meant)).await?;
+            Box::pin(break_unlisted(
+                &rest, &caller, &resource, session, seen, meant,
+            ))
+            .await?;
             return Ok(released);
         }
         Err(problem) => return Err(problem),
@@ -143,11 +185,23 @@ pub(crate) async fn force(
     }
     let notice = notice(NoticeKind::Broken, &caller, &resource, &claim, reason);
     let stored = notice.stored(&resource.namespace, session);
-    let give_up = |extent| GiveUp { record: claim.record.clone(), token: Some(claim.token), extent };
-    let broken = match rest.handle.run(caller.identity(), give_up(GiveUpExtent::Broken(stored))).await {
+    let give_up = |extent| GiveUp {
+        record: claim.record.clone(),
+        token: Some(claim.token),
+        extent,
+    };
+    let broken = match rest
+        .handle
+        .run(caller.identity(), give_up(GiveUpExtent::Broken(stored)))
+        .await
+    {
         // The session may be full. That must not protect its claim.
         Err(node::Error::Rejected(Rejection::RequestTooLarge)) => {
-            Box::pin(rest.handle.run(caller.identity(), give_up(GiveUpExtent::Whole))).await
+            Box::pin(
+                rest.handle
+                    .run(caller.identity(), give_up(GiveUpExtent::Whole)),
+            )
+            .await
         }
         broken => broken,
     };
@@ -157,16 +211,22 @@ pub(crate) async fn force(
                 resource = notice.resource, session = %session, token = token.get(), by = notice.by,
                 reason = notice.reason, "a claim was broken"
             );
-            Box::pin(break_unlisted(&rest, &caller, &resource, session, seen, None)).await?;
+            Box::pin(break_unlisted(
+                &rest, &caller, &resource, session, seen, None,
+            ))
+            .await?;
             Ok(StatusCode::NO_CONTENT.into_response())
         }
-        GiveUpOutcome::NotHeld | GiveUpOutcome::Stays { .. } => Ok(StatusCode::NO_CONTENT.into_response()),
+        GiveUpOutcome::NotHeld | GiveUpOutcome::Stays { .. } => {
+            Ok(StatusCode::NO_CONTENT.into_response())
+        }
         GiveUpOutcome::Stale { .. } => Err(stale(&resource)),
     }
 }
 
-/// Deletes the keys of a session that remain in a read-write lock after the end of its claim. They still hold the lock if a client has deleted
-/// or changed the claim's record. A key that is newer than `seen` belongs to a new claim, and stays.
+/// Deletes the keys of a session that remain in a read-write lock after the end of its claim. They
+/// still hold the lock if a client has deleted or changed the claim's record. A key that is newer
+/// than `seen` belongs to a new claim, and stays.
 async fn break_unlisted(
     rest: &Rest,
     caller: &Caller,
@@ -178,19 +238,38 @@ async fn break_unlisted(
     if resource.kind != ResourceKind::RwLocks {
         return Ok(());
     }
-    let (prefix, mut left) = (resource.prefix(), Vec::new());
+    let prefix = resource.prefix();
+    let mut left = Vec::new();
     for folder in [writers(&prefix), readers(&prefix), sharers(&prefix)] {
         let key = KeyRange::Single(contender_key(&folder, session.lease()));
-        let read = RangeRequest { serializable: true, ..RangeRequest::new(key) };
-        let kvs = rest.handle.range(caller, read).await.map_err(Problem::of_claims)?.kvs;
+        let read = RangeRequest {
+            serializable: true,
+            ..RangeRequest::new(key)
+        };
+        let kvs = rest
+            .handle
+            .range(caller, read)
+            .await
+            .map_err(Problem::of_claims)?
+            .kvs;
         left.extend(kvs.into_iter().filter(|kv| kv.create_revision <= seen));
     }
-    if left.first().zip(meant).is_some_and(|(first, meant)| first.create_revision != meant) {
+    if left
+        .first()
+        .zip(meant)
+        .is_some_and(|(first, meant)| first.create_revision != meant)
+    {
         return Err(stale(resource));
     }
     for kv in left {
-        let release = Release { key: kv.key, token: Some(kv.create_revision) };
-        rest.handle.run(caller.identity(), release).await.map_err(Problem::of_write)?;
+        let release = Release {
+            key: kv.key,
+            token: Some(kv.create_revision),
+        };
+        rest.handle
+            .run(caller.identity(), release)
+            .await
+            .map_err(Problem::of_write)?;
     }
     Ok(())
 }
@@ -204,21 +283,48 @@ pub(crate) async fn request_revocation(
 ) -> Result<Response, Problem> {
     check_reason(reason.reason.as_ref())?;
     let claim = find(&rest, &caller, &resource, session).await?;
-    let notice = notice(NoticeKind::RevokeRequested, &caller, &resource, &claim, reason.reason);
+    let notice = notice(
+        NoticeKind::RevokeRequested,
+        &caller,
+        &resource,
+        &claim,
+        reason.reason,
+    );
     let stored = notice.stored(&resource.namespace, session);
-    let notify = Notify { record: claim.record, token: Some(claim.token), notice: stored };
+    let notify = Notify {
+        record: claim.record,
+        token: Some(claim.token),
+        notice: stored,
+    };
     let told = rest.handle.run(caller.identity(), notify).await;
     let (revision, outcome) = told.map_err(Problem::of_write)?;
     match outcome {
         NotifyOutcome::Notified { .. } => {
-            let (resource, session) = (resource.url(), session.to_string());
-            let request = RevocationRequest { resource, session, revision: revision.get() };
+            let resource = resource.url();
+            let session = session.to_string();
+            let request = RevocationRequest {
+                resource,
+                session,
+                revision: revision.get(),
+            };
             Ok(reply(StatusCode::ACCEPTED, revision, [], &request))
         }
         NotifyOutcome::NotHeld | NotifyOutcome::Stale { .. } => Err(not_found(&resource, session)),
     }
 }
 
-fn notice(kind: NoticeKind, caller: &Caller, resource: &Resource, claim: &Claim, reason: Option<String>) -> Notice {
-    Notice { kind, resource: resource.url(), token: claim.token.get(), reason, by: caller.user.clone() }
+fn notice(
+    kind: NoticeKind,
+    caller: &Caller,
+    resource: &Resource,
+    claim: &Claim,
+    reason: Option<String>,
+) -> Notice {
+    Notice {
+        kind,
+        resource: resource.url(),
+        token: claim.token.get(),
+        reason,
+        by: caller.user.clone(),
+    }
 }

@@ -33,12 +33,13 @@ pub(crate) struct ClaimDocument {
     pub(crate) lock_set: Option<String>,
     /// State of the claim.
     pub(crate) state: ClaimState,
-    /// Fencing token of a claim that holds. It rises with every change of the holder. Send it to the system that the lock protects, which must refuse
-    /// lower tokens.
+    /// Fencing token of a claim that holds. It rises with every change of the holder. Send it to
+    /// the system that the lock protects, which must refuse lower tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<i64>,
-    /// The same token with a signature (a compact JWS). The protected system verifies it with the keys at `/.well-known/jwks.json`, without a call to
-    /// this server. Only for a claim that holds, for the user who opened its session, and from members with a key.
+    /// The same token with a signature (a compact JWS). The protected system verifies it with the
+    /// keys at `/.well-known/jwks.json`, without a call to this server. Only for a claim that
+    /// holds, for the user who opened its session, and from members with a key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token_jws: Option<String>,
     /// Place in the queue, while the claim waits. 1 is the next holder of a lock.
@@ -89,13 +90,22 @@ pub(crate) enum ClaimState {
 impl ClaimState {
     /// The state of `claim`.
     pub(crate) fn of(claim: &Claim) -> Self {
-        if claim.is_held() { Self::Held } else { Self::Queued }
+        if claim.is_held() {
+            Self::Held
+        } else {
+            Self::Queued
+        }
     }
 }
 
 impl ClaimDocument {
     /// The document of `claim` on `resource`.
-    pub(crate) async fn of(rest: &Rest, caller: &Identity, resource: &Resource, claim: &Claim) -> Self {
+    pub(crate) async fn of(
+        rest: &Rest,
+        caller: &Identity,
+        resource: &Resource,
+        claim: &Claim,
+    ) -> Self {
         let holder = match &claim.holder {
             Some(kv) if !claim.is_held() => {
                 let life = expires_in(rest, kv).await;
@@ -104,10 +114,18 @@ impl ClaimDocument {
             _ => None,
         };
         let record = ClaimRecord::read(&claim.value);
-        let named = |folders: &[ResourceKind]| folders.contains(&resource.kind).then(|| resource.name.clone());
+        let named = |folders: &[ResourceKind]| {
+            folders
+                .contains(&resource.kind)
+                .then(|| resource.name.clone())
+        };
         let mode = mode_of(claim, &record);
         // Several claims may hold permits of a semaphore.
-        let alone = if resource.kind == ResourceKind::Semaphores { Mode::Shared } else { Mode::Exclusive };
+        let alone = if resource.kind == ResourceKind::Semaphores {
+            Mode::Shared
+        } else {
+            Mode::Exclusive
+        };
         Self {
             lock: named(&[ResourceKind::Locks, ResourceKind::RwLocks]),
             semaphore: named(&[ResourceKind::Semaphores]),

@@ -1,7 +1,8 @@
 //! Claims on locks of every kind: acquire, wait, look up, release.
 //!
-//! A session has at most one claim on a lock, so a repeated request finds the same place and the same token. If a client disconnects while its
-//! request waits, the claim is withdrawn, unless an earlier answer has confirmed it. `routes` declares the routes.
+//! A session has at most one claim on a lock, so a repeated request finds the same place and the
+//! same token. If a client disconnects while its request waits, the claim is withdrawn, unless an
+//! earlier answer has confirmed it. `routes` declares the routes.
 
 pub(crate) mod changes;
 pub(crate) mod document;
@@ -40,29 +41,47 @@ pub(crate) const QUEUED_RETRY_AFTER_S: &str = "1";
 
 /// Makes a claim, or finds it.
 pub(crate) async fn claim(request: Participation<ClaimRequest>) -> Result<Response, Problem> {
-    let Participation { rest, caller, resource, session, body } = request;
+    let Participation {
+        rest,
+        caller,
+        resource,
+        session,
+        body,
+    } = request;
     let opens_session = matches!(session, SessionRequest::New { .. });
     let request = body.check(&resource, session)?;
     rest.check_lines(&caller, request.places.iter().map(Place::line))?;
-    let outcome = rest.unless_stopping(rest.handle.locks().claim(caller.identity(), request)).await?;
+    let outcome = rest
+        .unless_stopping(rest.handle.locks().claim(caller.identity(), request))
+        .await?;
     let (status, claim) = match made(outcome.map_err(Problem::of_write)?, opens_session) {
         Ok(made) => made,
         Err(refused) => return Err(refusal(&rest, &caller, &resource, refused).await),
     };
     let document = ClaimDocument::of(&rest, &caller, &resource, &claim).await;
-    Ok(placed(status, &claim, format!("{}/claims", resource.url()), &document))
+    Ok(placed(
+        status,
+        &claim,
+        format!("{}/claims", resource.url()),
+        &document,
+    ))
 }
 
-/// The status of the answer to a request for a claim or a candidacy, and the claim. If the request opens a session, a repetition gets the
-/// status of the first arrival.
+/// The status of the answer to a request for a claim or a candidacy, and the claim. If the request
+/// opens a session, a repetition gets the status of the first arrival.
 ///
 /// # Errors
 ///
 /// The outcome, if there is no claim.
 #[expect(clippy::result_large_err, reason = "both results are as large")]
-pub(crate) fn made(outcome: ClaimOutcome, opens_session: bool) -> Result<(StatusCode, Claim), ClaimOutcome> {
+pub(crate) fn made(
+    outcome: ClaimOutcome,
+    opens_session: bool,
+) -> Result<(StatusCode, Claim), ClaimOutcome> {
     match outcome {
-        ClaimOutcome::Held { claim, was_held } if was_held && !opens_session => Ok((StatusCode::OK, claim)),
+        ClaimOutcome::Held { claim, was_held } if was_held && !opens_session => {
+            Ok((StatusCode::OK, claim))
+        }
         ClaimOutcome::Held { claim, .. } => Ok((StatusCode::CREATED, claim)),
         ClaimOutcome::Queued { claim } => Ok((StatusCode::ACCEPTED, claim)),
         // An earlier arrival of this request opened the session, which has ended.
@@ -72,41 +91,79 @@ pub(crate) fn made(outcome: ClaimOutcome, opens_session: bool) -> Result<(Status
 }
 
 /// The answer with a claim or a candidacy of the collection at `path`.
-pub(crate) fn placed(status: StatusCode, claim: &Claim, path: String, document: &impl Serialize) -> Response {
+pub(crate) fn placed(
+    status: StatusCode,
+    claim: &Claim,
+    path: String,
+    document: &impl Serialize,
+) -> Response {
     let location = format!("{path}/{}", SessionId::of(claim.lease));
     if claim.is_held() {
-        return reply(status, claim.revision, [(LOCATION, location), (ETAG, tag_of(claim))], document);
+        return reply(
+            status,
+            claim.revision,
+            [(LOCATION, location), (ETAG, tag_of(claim))],
+            document,
+        );
     }
     let retry = QUEUED_RETRY_AFTER_S.to_owned();
-    reply(status, claim.revision, [(LOCATION, location), (RETRY_AFTER, retry)], document)
+    reply(
+        status,
+        claim.revision,
+        [(LOCATION, location), (RETRY_AFTER, retry)],
+        document,
+    )
 }
 
 /// The problem of a claim that was refused.
-async fn refusal(rest: &Rest, caller: &Identity, resource: &Resource, outcome: ClaimOutcome) -> Problem {
+async fn refusal(
+    rest: &Rest,
+    caller: &Identity,
+    resource: &Resource,
+    outcome: ClaimOutcome,
+) -> Problem {
     let name = &resource.name;
     let problem = |kind, detail: &str| Problem::new(kind, format!("{name}: {detail}"));
     let (kind, detail, kv) = match outcome {
         ClaimOutcome::Busy { holder } => (Kind::LockHeld, "is held by", holder),
-        ClaimOutcome::QueueFull { holder } => {
-            (Kind::QueueFull, "has more waiting claims than max_waiting allows; it is held by", holder)
+        ClaimOutcome::QueueFull { holder } => (
+            Kind::QueueFull,
+            "has more waiting claims than max_waiting allows; it is held by",
+            holder,
+        ),
+        ClaimOutcome::SessionNotFound => {
+            return Problem::new(Kind::SessionNotFound, "there is no such session");
         }
-        ClaimOutcome::SessionNotFound => return Problem::new(Kind::SessionNotFound, "there is no such session"),
         ClaimOutcome::Lost => {
-            return problem(Kind::ClaimLost, "the session has ended, or another request released the claim");
+            return problem(
+                Kind::ClaimLost,
+                "the session has ended, or another request released the claim",
+            );
         }
         ClaimOutcome::OtherClaim => {
-            return problem(Kind::ClaimConflict, "the session has another claim here; release it first");
+            return problem(
+                Kind::ClaimConflict,
+                "the session has another claim here; release it first",
+            );
         }
         ClaimOutcome::Broken => {
-            let detail = "another client deleted one of the claim's keys; release it and claim again";
+            let detail =
+                "another client deleted one of the claim's keys; release it and claim again";
             return problem(Kind::ClaimLost, detail);
         }
         ClaimOutcome::LimitExceeded { limit } => {
-            return problem(Kind::PermitsExceedLimit, &format!("the semaphore has {limit} permits"));
+            return problem(
+                Kind::PermitsExceedLimit,
+                &format!("the semaphore has {limit} permits"),
+            );
         }
         ClaimOutcome::NoSemaphore => return problem(Kind::SemaphoreNotFound, NO_LIMIT),
-        ClaimOutcome::TooManyHolds => return problem(Kind::InvalidRequest, "the claim has too many holds"),
-        ClaimOutcome::Held { .. } | ClaimOutcome::Queued { .. } => unreachable!("the claim was made"),
+        ClaimOutcome::TooManyHolds => {
+            return problem(Kind::InvalidRequest, "the claim has too many holds");
+        }
+        ClaimOutcome::Held { .. } | ClaimOutcome::Queued { .. } => {
+            unreachable!("the claim was made")
+        }
     };
     let holder = match &kv {
         Some(kv) => {
@@ -115,22 +172,35 @@ async fn refusal(rest: &Rest, caller: &Identity, resource: &Resource, outcome: C
         }
         None => None,
     };
-    let who = holder.as_ref().map_or("other sessions", |holder| holder.name.as_deref().unwrap_or(&holder.session));
-    Problem::new(kind, format!("{name} {detail} {who}")).with(Facts { holder, ..Facts::default() })
+    let who = holder.as_ref().map_or("other sessions", |holder| {
+        holder.name.as_deref().unwrap_or(&holder.session)
+    });
+    Problem::new(kind, format!("{name} {detail} {who}")).with(Facts {
+        holder,
+        ..Facts::default()
+    })
 }
 
 /// The entity tag of a claim: its token if it holds, its place if it waits.
 pub(crate) fn tag_of(claim: &Claim) -> String {
-    if claim.is_held() { format!("\"{}\"", claim.token) } else { format!("\"queued-{}\"", claim.ahead()) }
+    if claim.is_held() {
+        format!("\"{}\"", claim.token)
+    } else {
+        format!("\"queued-{}\"", claim.ahead())
+    }
 }
 
-/// The number of claims before a waiting one, from its tag. For any other tag it is a number that no claim has.
+/// The number of claims before a waiting one, from its tag. For any other tag it is a number that
+/// no claim has.
 fn place_in(tag: &str) -> usize {
-    let place = tag.strip_prefix("\"queued-").and_then(|tag| tag.strip_suffix('"')?.parse().ok());
+    let place = tag
+        .strip_prefix("\"queued-")
+        .and_then(|tag| tag.strip_suffix('"')?.parse().ok());
     place.unwrap_or(usize::MAX)
 }
 
-/// Shows a claim. With `wait` it answers when the claim holds, or when the state differs from `If-None-Match`.
+/// Shows a claim. With `wait` it answers when the claim holds, or when the state differs from
+/// `If-None-Match`.
 pub(crate) async fn show(
     rest: Rest,
     caller: Caller,
@@ -141,18 +211,31 @@ pub(crate) async fn show(
     let wait = wait::in_query(&mut query)?;
     query.finish()?;
     let known = headers.get(IF_NONE_MATCH).and_then(|tag| tag.to_str().ok());
-    let found = poll(&rest, &caller, &resource, session, known.map(place_in), wait).await?;
+    let found = poll(
+        &rest,
+        &caller,
+        &resource,
+        session,
+        known.map(place_in),
+        wait,
+    )
+    .await?;
     let claim = found.ok_or_else(|| not_found(&resource, session))?;
     let tag = tag_of(&claim);
     if known == Some(tag.as_str()) {
         return Ok(not_modified(claim.revision, tag));
     }
     let document = ClaimDocument::of(&rest, &caller, &resource, &claim).await;
-    Ok(reply(StatusCode::OK, claim.revision, [(ETAG, tag)], &document))
+    Ok(reply(
+        StatusCode::OK,
+        claim.revision,
+        [(ETAG, tag)],
+        &document,
+    ))
 }
 
-/// Returns the claim or the candidacy of a session, and waits for news at most for `wait`. A foreign session has none, because the caller
-/// may mean an ended session with this id.
+/// Returns the claim or the candidacy of a session, and waits for news at most for `wait`. A
+/// foreign session has none, because the caller may mean an ended session with this id.
 pub(crate) async fn poll(
     rest: &Rest,
     caller: &Identity,
@@ -161,18 +244,32 @@ pub(crate) async fn poll(
     known: Option<usize>,
     wait: Duration,
 ) -> Result<Option<Claim>, Problem> {
-    let (claimable, lease) = (resource.claimable(), session.lease());
+    let claimable = resource.claimable();
+    let lease = session.lease();
     let found = if wait.is_zero() {
-        rest.handle.locks().claim_of(caller, &claimable, lease).await
+        rest.handle
+            .locks()
+            .claim_of(caller, &claimable, lease)
+            .await
     } else {
-        rest.unless_stopping(rest.handle.locks().wait(caller, &claimable, lease, known, wait)).await?
+        rest.unless_stopping(
+            rest.handle
+                .locks()
+                .wait(caller, &claimable, lease, known, wait),
+        )
+        .await?
     };
-    Ok(found.map_err(Problem::of_claims)?.filter(|_| !rest.handle.leases().is_foreign(caller, lease)))
+    Ok(found
+        .map_err(Problem::of_claims)?
+        .filter(|_| !rest.handle.leases().is_foreign(caller, lease)))
 }
 
 /// The problem of a session without a claim.
 pub(crate) fn not_found(resource: &Resource, session: SessionId) -> Problem {
-    Problem::new(Kind::ClaimNotFound, format!("session {session} has no claim on {}", resource.name))
+    Problem::new(
+        Kind::ClaimNotFound,
+        format!("session {session} has no claim on {}", resource.name),
+    )
 }
 
 /// The token in `If-Match`, if there is one.
@@ -194,7 +291,20 @@ pub(crate) async fn release(
     let token = token_in(&headers)?;
     let record = resource.claimable().record_key(session.lease());
     let extent = hold.map_or(GiveUpExtent::Whole, |hold| GiveUpExtent::Hold(hold.into()));
-    match rest.handle.run(caller.0, GiveUp { record, token, extent }).await.map_err(Problem::of_write)?.1 {
+    match rest
+        .handle
+        .run(
+            caller.0,
+            GiveUp {
+                record,
+                token,
+                extent,
+            },
+        )
+        .await
+        .map_err(Problem::of_write)?
+        .1
+    {
         GiveUpOutcome::Gone { .. } | GiveUpOutcome::NotHeld | GiveUpOutcome::Stays { .. } => {
             Ok(StatusCode::NO_CONTENT.into_response())
         }
@@ -202,8 +312,12 @@ pub(crate) async fn release(
     }
 }
 
-/// The problem of a token that does not belong to the claim. It does not contain the claim's own token, because the claim may wait.
+/// The problem of a token that does not belong to the claim. It does not contain the claim's own
+/// token, because the claim may wait.
 pub(crate) fn stale(resource: &Resource) -> Problem {
-    let detail = format!("{}: the session's claim has another token; nothing was changed", resource.name);
+    let detail = format!(
+        "{}: the session's claim has another token; nothing was changed",
+        resource.name
+    );
     Problem::new(Kind::FencingTokenStale, detail)
 }

@@ -12,7 +12,8 @@ use crate::request::resource::Resource;
 use crate::request::wait;
 use crate::sessions::new_session::bodies;
 
-/// Maximum number of claims that may wait for one lock, because every read of the lock reads all of them.
+/// Maximum number of claims that may wait for one lock, because every read of the lock reads all of
+/// them.
 const WAITING_MAX: u32 = 100_000;
 
 /// Largest `meta` in bytes of JSON.
@@ -28,10 +29,11 @@ bodies! {
     {
         /// Longest wait for the lock: up to `10m`. Default `0s`.
         wait: Option<Span>,
-        /// Whether the claim keeps its place in the queue when the wait ends, with the answer 202. Default false: the claim is withdrawn, with the
-        /// answer 409.
+        /// Whether the claim keeps its place in the queue when the wait ends, with the answer 202.
+        /// Default false: the claim is withdrawn, with the answer 409.
         keep_place: Option<bool>,
-        /// Maximum number of waiting claims, this one included: with more, the claim is refused. Default and maximum: 100000.
+        /// Maximum number of waiting claims, this one included: with more, the claim is refused.
+        /// Default and maximum: 100000.
         max_waiting: Option<u32>,
         /// Mode for a read-write lock: `exclusive` or `shared`. Default `exclusive`.
         mode: Option<Mode>,
@@ -39,9 +41,11 @@ bodies! {
         permits: Option<u32>,
         /// Names of the locks of a set, 1 to 64. The claim holds all of them or none.
         locks: Option<Vec<String>>,
-        /// Name of this hold, at most 128 bytes. A claim can have several holds with different names. It is released with the last one.
+        /// Name of this hold, at most 128 bytes. A claim can have several holds with different
+        /// names. It is released with the last one.
         hold: Option<String>,
-        /// Data that other clients see beside the claim: an object of at most 4096 bytes. A claim that exists already keeps its `meta`.
+        /// Data that other clients see beside the claim: an object of at most 4096 bytes. A claim
+        /// that exists already keeps its `meta`.
         #[schema(value_type = Option<serde_json::Map<String, Value>>)]
         meta: Option<Map<String, Value>>,
     }
@@ -49,11 +53,19 @@ bodies! {
 
 impl ClaimRequest {
     /// Checks a claim on `resource` for a session.
-    pub(crate) fn check(self, resource: &Resource, session: OwnerSession) -> Result<node::ClaimRequest, Problem> {
+    pub(crate) fn check(
+        self,
+        resource: &Resource,
+        session: OwnerSession,
+    ) -> Result<node::ClaimRequest, Problem> {
         let places = self.places(resource)?;
         Ok(node::ClaimRequest {
             places,
-            records: matches!(resource.kind, ResourceKind::RwLocks | ResourceKind::LockSets).then(|| resource.meta()),
+            records: matches!(
+                resource.kind,
+                ResourceKind::RwLocks | ResourceKind::LockSets
+            )
+            .then(|| resource.meta()),
             session,
             hold: hold_name(self.hold)?,
             meta: meta_value(self.meta)?,
@@ -66,7 +78,8 @@ impl ClaimRequest {
 
     /// The places that the claim needs.
     fn places(&self, resource: &Resource) -> Result<Vec<Place>, Problem> {
-        let (prefix, kind) = (resource.prefix(), resource.kind);
+        let prefix = resource.prefix();
+        let kind = resource.kind;
         let is_plain = kind == ResourceKind::Locks && self.mode == Some(Mode::Exclusive);
         if self.mode.is_some() && kind != ResourceKind::RwLocks && !is_plain {
             return Err(Problem::invalid(
@@ -74,32 +87,53 @@ impl ClaimRequest {
             ));
         }
         if self.permits.is_some() && kind != ResourceKind::Semaphores || self.permits == Some(0) {
-            return Err(Problem::invalid("permits is only for semaphores (/semaphores/{name}), and at least 1"));
+            return Err(Problem::invalid(
+                "permits is only for semaphores (/semaphores/{name}), and at least 1",
+            ));
         }
         if self.locks.is_some() != (kind == ResourceKind::LockSets) {
-            return Err(Problem::invalid("locks is only for lock sets (/lock-sets/{name}), which require it"));
+            return Err(Problem::invalid(
+                "locks is only for lock sets (/lock-sets/{name}), which require it",
+            ));
         }
         let mutex = |name: &String| {
             let lock = Resource::new(resource.namespace.clone(), ResourceKind::Locks, name)?;
-            Ok(Place::Mutex { prefix: lock.prefix() })
+            Ok(Place::Mutex {
+                prefix: lock.prefix(),
+            })
         };
         Ok(match kind {
-            ResourceKind::RwLocks if self.mode == Some(Mode::Shared) => vec![Place::Reader { prefix }],
+            ResourceKind::RwLocks if self.mode == Some(Mode::Shared) => {
+                vec![Place::Reader { prefix }]
+            }
             ResourceKind::RwLocks => vec![Place::Writer { prefix }],
             ResourceKind::Semaphores => {
-                vec![Place::Permits { prefix, limit: resource.record(), permits: self.permits.unwrap_or(1) }]
+                vec![Place::Permits {
+                    prefix,
+                    limit: resource.record(),
+                    permits: self.permits.unwrap_or(1),
+                }]
             }
-            ResourceKind::LockSets => self.locks.iter().flatten().map(mutex).collect::<Result<_, Problem>>()?,
+            ResourceKind::LockSets => self
+                .locks
+                .iter()
+                .flatten()
+                .map(mutex)
+                .collect::<Result<_, Problem>>()?,
             _ => vec![Place::Mutex { prefix }],
         })
     }
 }
 
 pub(crate) fn meta_value(meta: Option<Map<String, Value>>) -> Result<Bytes, Problem> {
-    let Some(meta) = meta else { return Ok(Bytes::new()) };
+    let Some(meta) = meta else {
+        return Ok(Bytes::new());
+    };
     let value = serde_json::to_vec(&meta).expect("an object that was JSON is JSON");
     if value.len() > META_BYTES_MAX {
-        return Err(Problem::invalid(format!("meta may have at most {META_BYTES_MAX} bytes")));
+        return Err(Problem::invalid(format!(
+            "meta may have at most {META_BYTES_MAX} bytes"
+        )));
     }
     Ok(value.into())
 }
@@ -134,38 +168,73 @@ mod tests {
     #[test]
     fn a_claim_keeps_its_place_only_on_request() {
         let tries = check(ResourceKind::Locks, "{}").unwrap();
-        assert_eq!((tries.wait, tries.keep_place, tries.waiting_max), (Duration::ZERO, false, Some(WAITING_MAX)));
-        let waits = check(ResourceKind::Locks, r#"{"wait":30,"keep_place":true,"max_waiting":7}"#).unwrap();
-        assert_eq!((waits.wait, waits.keep_place, waits.waiting_max), (Duration::from_secs(30), true, Some(7)));
+        assert_eq!(
+            (tries.wait, tries.keep_place, tries.waiting_max),
+            (Duration::ZERO, false, Some(WAITING_MAX))
+        );
+        let waits = check(
+            ResourceKind::Locks,
+            r#"{"wait":30,"keep_place":true,"max_waiting":7}"#,
+        )
+        .unwrap();
+        assert_eq!(
+            (waits.wait, waits.keep_place, waits.waiting_max),
+            (Duration::from_secs(30), true, Some(7))
+        );
         assert!(check(ResourceKind::Locks, r#"{"wait":"601s"}"#).is_err());
     }
 
     #[test]
     fn a_post_has_the_fields_of_session_and_claim() {
         let json = r#"{"ttl":"60s","name":"billing-7","wait":1}"#;
-        let (session, claim) = serde_json::from_str::<NewClaimRequest>(json).unwrap().split();
+        let (session, claim) = serde_json::from_str::<NewClaimRequest>(json)
+            .unwrap()
+            .split();
         assert_eq!(session.name.as_deref(), Some("billing-7"));
-        assert!(matches!(session.with_claim(&Namespace::default()), Ok(OwnerSession::New { ttl: 60, .. })));
+        assert!(matches!(
+            session.with_claim(&Namespace::default()),
+            Ok(OwnerSession::New { ttl: 60, .. })
+        ));
         assert_eq!(claim.wait, Some(Duration::from_secs(1).into()));
-        let missing = NewClaimRequest::default().split().0.with_claim(&Namespace::default()).unwrap_err();
+        let missing = NewClaimRequest::default()
+            .split()
+            .0
+            .with_claim(&Namespace::default())
+            .unwrap_err();
         assert!(missing.detail().starts_with("ttl is missing"));
-        assert!(serde_json::from_str::<ClaimRequest>(json).is_err(), "an open session has these fields already");
+        assert!(
+            serde_json::from_str::<ClaimRequest>(json).is_err(),
+            "an open session has these fields already"
+        );
     }
 
     #[test]
     fn each_kind_of_lock_has_places_of_its_own() {
         let places = |kind, json| check(kind, json).map(|claim| (claim.places, claim.records));
         let prefix = Bytes::from("/default/locks/a/");
-        assert_eq!(places(ResourceKind::Locks, "{}").unwrap(), (vec![Place::Mutex { prefix }], None));
+        assert_eq!(
+            places(ResourceKind::Locks, "{}").unwrap(),
+            (vec![Place::Mutex { prefix }], None)
+        );
         let rw = Bytes::from("/default/rw-locks/a/");
         let records = Some(Bytes::from("/default/_meta/rw-locks/a/"));
         let writer = places(ResourceKind::RwLocks, "{}").unwrap();
-        assert_eq!(writer, (vec![Place::Writer { prefix: rw.clone() }], records.clone()));
+        assert_eq!(
+            writer,
+            (vec![Place::Writer { prefix: rw.clone() }], records.clone())
+        );
         let reader = places(ResourceKind::RwLocks, r#"{"mode":"shared"}"#).unwrap();
         assert_eq!(reader, (vec![Place::Reader { prefix: rw }], records));
         let limit = Bytes::from("/default/_meta/semaphores/a");
-        let permits = Place::Permits { prefix: "/default/semaphores/a/claims/".into(), limit, permits: 3 };
-        assert_eq!(places(ResourceKind::Semaphores, r#"{"permits":3}"#).unwrap(), (vec![permits], None));
+        let permits = Place::Permits {
+            prefix: "/default/semaphores/a/claims/".into(),
+            limit,
+            permits: 3,
+        };
+        assert_eq!(
+            places(ResourceKind::Semaphores, r#"{"permits":3}"#).unwrap(),
+            (vec![permits], None)
+        );
         let set = places(ResourceKind::LockSets, r#"{"locks":["x","y"]}"#).unwrap();
         assert_eq!(set.0.len(), 2);
         assert_eq!(set.1.as_deref(), Some(&b"/default/_meta/lock-sets/a/"[..]));
@@ -186,10 +255,24 @@ mod tests {
 
     #[test]
     fn meta_is_an_object_and_bounded() {
-        assert_eq!(check(ResourceKind::Locks, r#"{"meta":{"a":1}}"#).unwrap().meta, r#"{"a":1}"#);
+        assert_eq!(
+            check(ResourceKind::Locks, r#"{"meta":{"a":1}}"#)
+                .unwrap()
+                .meta,
+            r#"{"a":1}"#
+        );
         let long = "x".repeat(META_BYTES_MAX);
-        assert!(check(ResourceKind::Locks, &format!(r#"{{"meta":{{"a":"{long}"}}}}"#)).is_err());
+        assert!(
+            check(
+                ResourceKind::Locks,
+                &format!(r#"{{"meta":{{"a":"{long}"}}}}"#)
+            )
+            .is_err()
+        );
         assert!(serde_json::from_str::<ClaimRequest>(r#"{"meta":[]}"#).is_err());
-        assert!(serde_json::from_str::<ClaimRequest>(r#"{"moed":"shared"}"#).is_err(), "unknown fields are refused");
+        assert!(
+            serde_json::from_str::<ClaimRequest>(r#"{"moed":"shared"}"#).is_err(),
+            "unknown fields are refused"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Routes of claims. One macro declares them for every kind of lock, because only their paths, names and examples differ.
+//! Routes of claims. One macro declares them for every kind of lock, because only their paths,
+//! names and examples differ.
 
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -19,15 +20,17 @@ use crate::request::query::Query;
 use crate::sessions::participation::{WithNewSession, WithOpenSession};
 use crate::state::Rest;
 
-/// Declares the routes of claims on one kind of lock, with their paths, operation ids and example bodies. The first example of a name is for a claim
-/// with a new session, the second one for an open session: so the examples do not exclude each other.
+/// Declares the routes of claims on one kind of lock, with their paths, operation ids and example
+/// bodies. The first example of a name is for a claim with a new session, the second one for an
+/// open session: so the examples do not exclude each other.
 macro_rules! claims_of {
     ($module:ident, $tag:tt, [$another:tt, $example:tt],
      [$create:tt, $claim:tt, $show:tt, $amend:tt, $release:tt, $revoke:tt], [$new:tt, $known:tt]) => {
         pub(crate) mod $module {
             use super::*;
 
-            /// Acquires a lock with a new session. The session ends with the claim. Extend both with `POST …/sessions/{session}/keepalive`.
+            /// Acquires a lock with a new session. The session ends with the claim. Extend both
+            /// with `POST …/sessions/{session}/keepalive`.
             #[utoipa::path(
                 post,
                 path = concat!("/", $tag, "/{name}/claims"),
@@ -54,7 +57,8 @@ macro_rules! claims_of {
                 claims::claim(request).await
             }
 
-            /// Acquires a lock for an open session. A repetition finds the same place and the same token.
+            /// Acquires a lock for an open session. A repetition finds the same place and the same
+            /// token.
             #[utoipa::path(
                 put,
                 path = concat!("/", $tag, "/{name}/claims/{session}"),
@@ -82,8 +86,8 @@ macro_rules! claims_of {
                 claims::claim(request).await
             }
 
-            /// Shows a session's claim. With `wait` the answer comes as soon as the claim holds; with `If-None-Match` too, as soon as its state
-            /// differs from that tag.
+            /// Shows a session's claim. With `wait` the answer comes as soon as the claim holds;
+            /// with `If-None-Match` too, as soon as its state differs from that tag.
             #[utoipa::path(
                 get,
                 path = concat!("/", $tag, "/{name}/claims/{session}"),
@@ -139,8 +143,10 @@ macro_rules! claims_of {
                 changes::amend(rest, caller, of, headers, patch).await
             }
 
-            /// Releases a lock, or withdraws a claim that waits. With `If-Match` it releases only a claim with this token, so that a repetition
-            /// cannot release a newer claim. With `force` it breaks the claim of another client, and notifies the session. A repetition is safe.
+            /// Releases a lock, or withdraws a claim that waits. With `If-Match` it releases only a
+            /// claim with this token, so that a repetition cannot release a newer claim. With
+            /// `force` it breaks the claim of another client, and notifies the session. A
+            /// repetition is safe.
             #[utoipa::path(
                 delete,
                 path = concat!("/", $tag, "/{name}/claims/{session}"),
@@ -166,7 +172,8 @@ macro_rules! claims_of {
                 mut query: Query,
                 headers: HeaderMap,
             ) -> Result<Response, Problem> {
-                let (hold, reason) = (query.text("hold")?, query.text("reason")?);
+                let hold = query.text("hold")?;
+                let reason = query.text("reason")?;
                 let force = query.choice("force", &[("true", true), ("false", false)])?.unwrap_or(false);
                 query.finish()?;
                 match (force, hold) {
@@ -177,7 +184,8 @@ macro_rules! claims_of {
                 }
             }
 
-            /// Asks a session to release its claim, with the event `revoke-requested` in its stream. The claim stays.
+            /// Asks a session to release its claim, with the event `revoke-requested` in its
+            /// stream. The claim stays.
             #[utoipa::path(
                 post,
                 path = concat!("/", $tag, "/{name}/claims/{session}/revocation-requests"),

@@ -1,8 +1,9 @@
 //! The history of a configuration: the changes of all its layers in the order of their revisions.
 //!
-//! Each layer has its own watcher. A watcher can be behind the others, at the beginning or because the client was slow.
-//! So a change is only released when the hub has confirmed that all watchers have delivered everything up to its
-//! revision. A client that resumes from the cursor of a change has then seen all older ones.
+//! Each layer has its own watcher. A watcher can be behind the others, at the beginning or because
+//! the client was slow. So a change is only released when the hub has confirmed that all watchers
+//! have delivered everything up to its revision. A client that resumes from the cursor of a change
+//! has then seen all older ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -90,7 +91,10 @@ impl HeldBack {
 
     /// Takes the oldest change, unless a watcher can still deliver an older one.
     fn next(&mut self) -> Option<(Revision, Pointers)> {
-        let oldest = self.changes.first_entry().filter(|oldest| *oldest.key() <= self.complete)?;
+        let oldest = self
+            .changes
+            .first_entry()
+            .filter(|oldest| *oldest.key() <= self.complete)?;
         Some(oldest.remove_entry())
     }
 
@@ -112,7 +116,9 @@ impl Changes {
         let stream = rest.handle.watch(QUEUED_MESSAGES);
         stream.set_reader(ReaderId::of_user(caller.tenant()));
         for layer in 0..selection.layers.len() {
-            stream.create(WatchRequest::new(selection.range_of(layer)).starting_at(seen.next())).await;
+            stream
+                .create(WatchRequest::new(selection.range_of(layer)).starting_at(seen.next()))
+                .await;
         }
         Self {
             stream,
@@ -120,7 +126,10 @@ impl Changes {
             keys: selection.pointer_keys(),
             pointers,
             seen,
-            held: HeldBack { changes: BTreeMap::new(), complete: seen },
+            held: HeldBack {
+                changes: BTreeMap::new(),
+                complete: seen,
+            },
             has_asked: false,
             owes_progress: false,
             is_compacted: false,
@@ -148,7 +157,9 @@ impl Changes {
     /// Number of complete changes. It is large if the client was slow.
     pub(crate) async fn backlog(&mut self) -> usize {
         for _ in 0..QUEUED_MESSAGES {
-            let Some(message) = self.stream.try_recv() else { break };
+            let Some(message) = self.stream.try_recv() else {
+                break;
+            };
             // Drops progress events: a client that is behind does not need them.
             let _ = self.take(message);
             yield_now().await;
@@ -177,8 +188,12 @@ impl Changes {
             Awaited::Ready(Some(Update::Changed(revision))) => NextStep::Announce(revision),
             Awaited::Ready(Some(Update::Compacted)) => NextStep::StartAgain,
             Awaited::Ready(Some(Update::Progress(revision))) => {
-                let progress = Progress { revision: revision.get() };
-                NextStep::Send(Frame::event("progress", &progress).resumable(&rest.cursor(revision)))
+                let progress = Progress {
+                    revision: revision.get(),
+                };
+                NextStep::Send(
+                    Frame::event("progress", &progress).resumable(&rest.cursor(revision)),
+                )
             }
             Awaited::Idle => {
                 self.owes_progress = true;
@@ -224,15 +239,22 @@ impl Changes {
         }
     }
 
-    /// Processes a message of the hub. Returns a revision if the stream has to send a progress event.
+    /// Processes a message of the hub. Returns a revision if the stream has to send a progress
+    /// event.
     fn take(&mut self, message: WatchMessage) -> Option<Revision> {
         match message {
             WatchMessage::Events(events) => {
-                let followed = || events.iter().filter(|event| self.keys.contains(&event.kv.key));
+                let followed = || {
+                    events
+                        .iter()
+                        .filter(|event| self.keys.contains(&event.kv.key))
+                };
                 // The member parses each rollout, which can take long.
                 render(bytes_of(followed().map(|event| &event.kv)), || {
                     for event in followed() {
-                        self.held.add(event.kv.mod_revision, |change| change.follow(&self.selection, event));
+                        self.held.add(event.kv.mod_revision, |change| {
+                            change.follow(&self.selection, event)
+                        });
                     }
                 });
                 // A single watcher delivers everything in order.
@@ -253,9 +275,11 @@ impl Changes {
                 std::mem::take(&mut self.owes_progress).then_some(revision)
             }
             WatchMessage::Progress { id: Some(_), .. } | WatchMessage::Created { .. } => None,
-            // The ranges are not empty and nothing here cancels a watcher. So all of these mean that the stream has to
-            // start again.
-            WatchMessage::Compacted { .. } | WatchMessage::CreateRefused { .. } | WatchMessage::Canceled { .. } => {
+            // The ranges are not empty and nothing here cancels a watcher. So all of these mean
+            // that the stream has to start again.
+            WatchMessage::Compacted { .. }
+            | WatchMessage::CreateRefused { .. }
+            | WatchMessage::Canceled { .. } => {
                 self.is_compacted = true;
                 None
             }
@@ -277,20 +301,36 @@ mod tests {
         Selection::of(set, &mut Query::default()).unwrap()
     }
 
-    /// Adds a change that moves the label of a layer to the release with the number of the revision.
+    /// Adds a change that moves the label of a layer to the release with the number of the
+    /// revision.
     fn add(held: &mut HeldBack, layer: usize, revision: i64) {
         let key = selection().layers[layer].key("labels/live");
-        let kv = KeyValue { key, value: revision.to_string().into(), ..KeyValue::default() };
-        let event = Event { kind: EventKind::Put, kv, previous: None };
-        held.add(Revision::new(revision), |change| change.follow(&selection(), &event));
+        let kv = KeyValue {
+            key,
+            value: revision.to_string().into(),
+            ..KeyValue::default()
+        };
+        let event = Event {
+            kind: EventKind::Put,
+            kv,
+            previous: None,
+        };
+        held.add(Revision::new(revision), |change| {
+            change.follow(&selection(), &event)
+        });
     }
 
     fn held() -> HeldBack {
-        HeldBack { changes: BTreeMap::new(), complete: Revision::new(1) }
+        HeldBack {
+            changes: BTreeMap::new(),
+            complete: Revision::new(1),
+        }
     }
 
     fn released(held: &mut HeldBack) -> Vec<i64> {
-        std::iter::from_fn(|| held.next()).map(|(revision, _)| revision.get()).collect()
+        std::iter::from_fn(|| held.next())
+            .map(|(revision, _)| revision.get())
+            .collect()
     }
 
     /// A client that resumes from the cursor of the newer change would never get the older one.
@@ -315,6 +355,10 @@ mod tests {
         held.complete = Revision::new(i64::MAX);
         let (revision, change) = held.next().unwrap();
         assert_eq!((revision.get(), held.ready()), (4, HELD_BACK_MAX - 1));
-        assert_eq!(change.versions(&selection()), [Some(4), Some(2)], "the newest of a key counts");
+        assert_eq!(
+            change.versions(&selection()),
+            [Some(4), Some(2)],
+            "the newest of a key counts"
+        );
     }
 }

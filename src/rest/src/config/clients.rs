@@ -15,7 +15,9 @@ use utoipa::ToSchema;
 
 use crate::config::draft::{named, read_together};
 use crate::config::layers::{Client, check_labels, parse_labels};
-use crate::config::set::{ClientPath, ConfigSet, LIVE, SetParams, SetPath, check_name, parse_version};
+use crate::config::set::{
+    ClientPath, ConfigSet, LIVE, SetParams, SetPath, check_name, parse_version,
+};
 use crate::lists::Listing;
 use crate::problem::{Kind, Problem};
 use crate::rendering::bytes_of;
@@ -33,7 +35,10 @@ use crate::state::Rest;
 const ERROR_BYTES_MAX: usize = 4096;
 
 /// Bound of a stored report. The largest one has 64 labels and two errors.
-const REPORT_BOUND: RecordBound = RecordBound { bytes: 128 * 1024, values: 128 };
+const REPORT_BOUND: RecordBound = RecordBound {
+    bytes: 128 * 1024,
+    values: 128,
+};
 
 /// Memory in bytes that the reports of all clients may need when a rollout is planned.
 const REPORTS_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -57,7 +62,9 @@ pub(crate) struct AckRequest {
 }
 
 /// Result of a release at a client.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Status {
     /// The client runs with the release.
@@ -114,7 +121,8 @@ pub(crate) struct ClientDocument {
     /// Its labels.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) labels: BTreeMap<String, String>,
-    /// The last release that the client could not apply. It stays until the client has applied that release or a newer one.
+    /// The last release that the client could not apply. It stays until the client has applied that
+    /// release or a newer one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) last_failure: Option<ClientFailure>,
     /// Time of the session's first such report, by the clock of the member that stored it.
@@ -157,8 +165,8 @@ impl From<Status> for AckStatus {
     }
 }
 
-/// Reports whether a client has applied a release. Rollouts proceed or stop by these reports. Repeating it is safe, and
-/// counts once.
+/// Reports whether a client has applied a release. Rollouts proceed or stop by these reports.
+/// Repeating it is safe, and counts once.
 #[utoipa::path(
     put,
     path = "/configs/{app}/{env}/clients/{client}",
@@ -187,38 +195,87 @@ pub(crate) async fn acknowledge(
     query.finish()?;
     let session = SessionId::parse(&request.session)?;
     check_labels(&request.labels)?;
-    if request.error.as_ref().is_some_and(|error| error.len() > ERROR_BYTES_MAX) {
-        return Err(Problem::invalid(format!("error has at most {ERROR_BYTES_MAX} bytes")));
+    if request
+        .error
+        .as_ref()
+        .is_some_and(|error| error.len() > ERROR_BYTES_MAX)
+    {
+        return Err(Problem::invalid(format!(
+            "error has at most {ERROR_BYTES_MAX} bytes"
+        )));
     }
     open_session(&rest, &set.namespace, session).await?;
-    let AckRequest { version, status, error, labels, .. } = request;
-    let last_failure = (status != Status::Applied).then(|| ClientFailure { version, error: error.clone() });
-    let report = StoredReport { version, status, error, labels, last_failure, at_ms: rest.handle.wall_clock_ms() };
+    let AckRequest {
+        version,
+        status,
+        error,
+        labels,
+        ..
+    } = request;
+    let last_failure = (status != Status::Applied).then(|| ClientFailure {
+        version,
+        error: error.clone(),
+    });
+    let report = StoredReport {
+        version,
+        status,
+        error,
+        labels,
+        last_failure,
+        at_ms: rest.handle.wall_clock_ms(),
+    };
     let report = report.after_last(&rest, &caller, &set, &client).await?;
-    let value = Bytes::from(serde_json::to_vec(&report).expect("texts and numbers are always JSON"));
-    let (prefix, name) = (set.prefix(), client.clone().into());
-    let ack = Acknowledge { set: prefix, client: name, lease: session.lease(), version, status: status.into(), value };
-    let (revision, outcome) = rest.handle.run(caller.identity(), ack).await.map_err(Problem::of_write)?;
+    let value =
+        Bytes::from(serde_json::to_vec(&report).expect("texts and numbers are always JSON"));
+    let prefix = set.prefix();
+    let name = client.clone().into();
+    let ack = Acknowledge {
+        set: prefix,
+        client: name,
+        lease: session.lease(),
+        version,
+        status: status.into(),
+        value,
+    };
+    let (revision, outcome) = rest
+        .handle
+        .run(caller.identity(), ack)
+        .await
+        .map_err(Problem::of_write)?;
     match outcome {
-        AckOutcome::Noted { revision: noted_at, is_new } => {
-            let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
+        AckOutcome::Noted {
+            revision: noted_at,
+            is_new,
+        } => {
+            let status = if is_new {
+                StatusCode::CREATED
+            } else {
+                StatusCode::OK
+            };
             let document = report.document(&set, client, session.to_string(), noted_at.get());
             Ok(reply(status, revision, [], &document))
         }
-        AckOutcome::SessionExpired => Err(Problem::new(Kind::SessionNotFound, "there is no such session")),
-        AckOutcome::NoSuchRelease => {
-            Err(Problem::new(Kind::ConfigNotFound, format!("there is no release {version}")).seen_at(revision))
-        }
+        AckOutcome::SessionExpired => Err(Problem::new(
+            Kind::SessionNotFound,
+            "there is no such session",
+        )),
+        AckOutcome::NoSuchRelease => Err(Problem::new(
+            Kind::ConfigNotFound,
+            format!("there is no release {version}"),
+        )
+        .seen_at(revision)),
         AckOutcome::Conflict { lease } => {
             let other = SessionId::of(lease);
-            let detail = format!("session {other} reports as {client}; give each process a name of its own");
+            let detail =
+                format!("session {other} reports as {client}; give each process a name of its own");
             Err(Problem::new(Kind::ClientConflict, detail).seen_at(revision))
         }
     }
 }
 
 impl StoredReport {
-    /// Takes over the failure of the client's last report, unless this one ends it, and its time, if the two are otherwise equal.
+    /// Takes over the failure of the client's last report, unless this one ends it, and its time,
+    /// if the two are otherwise equal.
     async fn after_last(
         mut self,
         rest: &Rest,
@@ -227,18 +284,46 @@ impl StoredReport {
         client: &str,
     ) -> Result<Self, Problem> {
         let key = KeyRange::Single(set.key(&format!("clients/{client}")));
-        let read = rest.handle.range(caller, RangeRequest::new(key)).await.map_err(Problem::of_read)?;
-        let before = read.kvs.first().and_then(|kv| REPORT_BOUND.read::<Self>(&kv.value));
-        let Some(before) = before else { return Ok(self) };
+        let read = rest
+            .handle
+            .range(caller, RangeRequest::new(key))
+            .await
+            .map_err(Problem::of_read)?;
+        let before = read
+            .kvs
+            .first()
+            .and_then(|kv| REPORT_BOUND.read::<Self>(&kv.value));
+        let Some(before) = before else {
+            return Ok(self);
+        };
         if self.status == Status::Applied {
-            self.last_failure = before.last_failure.clone().filter(|failure| failure.version > self.version);
+            self.last_failure = before
+                .last_failure
+                .clone()
+                .filter(|failure| failure.version > self.version);
         }
-        let is_same = Self { at_ms: before.at_ms, ..self.clone() } == before;
+        let is_same = Self {
+            at_ms: before.at_ms,
+            ..self.clone()
+        } == before;
         Ok(if is_same { before } else { self })
     }
 
-    fn document(self, set: &ConfigSet, name: String, session: String, mod_revision: i64) -> ClientDocument {
-        let Self { version, status, error, labels, last_failure, at_ms } = self;
+    fn document(
+        self,
+        set: &ConfigSet,
+        name: String,
+        session: String,
+        mod_revision: i64,
+    ) -> ClientDocument {
+        let Self {
+            version,
+            status,
+            error,
+            labels,
+            last_failure,
+            at_ms,
+        } = self;
         let resource = format!("{}/clients/{}", set.url(), escape_in_path(&name));
         let since = Timestamp::of_ms(at_ms);
         ClientDocument {
@@ -257,25 +342,42 @@ impl StoredReport {
     }
 }
 
-/// Calls `look` with the clients whose sessions are open, as they named themselves in their last reports.
+/// Calls `look` with the clients whose sessions are open, as they named themselves in their last
+/// reports.
 pub(crate) async fn look_at_present<T>(
     rest: &Rest,
     caller: &Caller,
     set: &ConfigSet,
     look: impl FnOnce(&[Client]) -> T,
 ) -> Result<T, Problem> {
-    let read = rest.handle.range(caller, RangeRequest::new(set.folder("clients/"))).await.map_err(Problem::of_read)?;
+    let read = rest
+        .handle
+        .range(caller, RangeRequest::new(set.folder("clients/")))
+        .await
+        .map_err(Problem::of_read)?;
     let client = |(name, kv): (String, KeyValue)| {
         let report = REPORT_BOUND.read::<StoredReport>(&kv.value)?;
-        Some(Client { name, labels: report.labels })
+        Some(Client {
+            name,
+            labels: report.labels,
+        })
     };
     let bytes = bytes_of(&read.kvs);
     let look = || {
-        if read.kvs.iter().map(|kv| json_memory(&kv.value)).sum::<usize>() > REPORTS_BYTES_MAX {
+        if read
+            .kvs
+            .iter()
+            .map(|kv| json_memory(&kv.value))
+            .sum::<usize>()
+            > REPORTS_BYTES_MAX
+        {
             let detail = "the reports of the clients are too large to plan a rollout; divide the configuration";
             return Err(Problem::new(Kind::ConfigTooLarge, detail));
         }
-        let clients: Vec<Client> = named(set, "clients/", read.kvs)?.into_iter().filter_map(client).collect();
+        let clients: Vec<Client> = named(set, "clients/", read.kvs)?
+            .into_iter()
+            .filter_map(client)
+            .collect();
         Ok(look(&clients))
     };
     rest.rendering.run(&set.namespace, bytes, look).await
@@ -292,24 +394,51 @@ struct Filter {
 
 impl Filter {
     fn of(query: &mut Query) -> Result<Self, Problem> {
-        let statuses = [("applied", Status::Applied), ("failed", Status::Failed), ("rejected", Status::Rejected)];
-        let mut version = |name| query.text(name)?.map(|text| parse_version(&text)).transpose();
+        let statuses = [
+            ("applied", Status::Applied),
+            ("failed", Status::Failed),
+            ("rejected", Status::Rejected),
+        ];
+        let mut version = |name| {
+            query
+                .text(name)?
+                .map(|text| parse_version(&text))
+                .transpose()
+        };
         let (version, version_not) = (version("version")?, version("version_not")?);
-        let labels = query.text("labels")?.map(|text| parse_labels(&text)).transpose()?.unwrap_or_default();
+        let labels = query
+            .text("labels")?
+            .map(|text| parse_labels(&text))
+            .transpose()?
+            .unwrap_or_default();
         let behind = query.choice("behind", &[("true", true), ("false", false)])?;
-        Ok(Self { version, version_not, behind, status: query.choice("status", &statuses)?, labels })
+        Ok(Self {
+            version,
+            version_not,
+            behind,
+            status: query.choice("status", &statuses)?,
+            labels,
+        })
     }
 
     fn matches(&self, client: &ClientDocument) -> bool {
         self.version.is_none_or(|version| client.version == version)
-            && self.version_not.is_none_or(|version| client.version != version)
-            && self.behind.is_none_or(|behind| client.expected.is_some() == behind)
+            && self
+                .version_not
+                .is_none_or(|version| client.version != version)
+            && self
+                .behind
+                .is_none_or(|behind| client.expected.is_some() == behind)
             && self.status.is_none_or(|status| client.status == status)
-            && self.labels.iter().all(|(name, value)| client.labels.get(name) == Some(value))
+            && self
+                .labels
+                .iter()
+                .all(|(name, value)| client.labels.get(name) == Some(value))
     }
 }
 
-/// Lists the clients whose sessions are open with their last reports, and counts the clients of each release.
+/// Lists the clients whose sessions are open with their last reports, and counts the clients of
+/// each release.
 #[utoipa::path(
     get,
     path = "/configs/{app}/{env}/clients",
@@ -340,30 +469,69 @@ pub(crate) async fn list(
     check_name("a label", &label)?;
     query.finish()?;
     let read = RangeRequest::new(set.folder("clients/")).at(page.revision());
-    let read = rest.handle.range(&caller, read).await.map_err(|error| page.problem(error))?;
-    let revision = page.from.as_ref().map_or(read.revision, |place| place.revision);
-    let keys = [format!("labels/{label}").as_str(), "rollout"].map(|part| KeyRange::Single(set.key(part)));
+    let read = rest
+        .handle
+        .range(&caller, read)
+        .await
+        .map_err(|error| page.problem(error))?;
+    let revision = page
+        .from
+        .as_ref()
+        .map_or(read.revision, |place| place.revision);
+    let keys =
+        [format!("labels/{label}").as_str(), "rollout"].map(|part| KeyRange::Single(set.key(part)));
     let (_, [labelled, rollout]) = read_together(&rest, &caller, keys, revision).await?;
-    let (now, bytes) = (read.revision, bytes_of(read.kvs.iter().chain(&rollout)));
+    let now = read.revision;
+    let bytes = bytes_of(read.kvs.iter().chain(&rollout));
     let answer = || {
         let labelled = labelled.first().and_then(|kv| number(&kv.value));
-        let rollout = rollout.first().and_then(|kv| Rollout::parse(&kv.value)).filter(|rollout| rollout.label == label);
-        let (mut counts, mut behind, mut matching) = (BTreeMap::<u64, BTreeMap<Status, usize>>::new(), 0, Vec::new());
-        let (limit, mut size, mut is_last) =
-            (usize::try_from(page.limit).unwrap_or(usize::MAX), PageSize::default(), true);
+        let rollout = rollout
+            .first()
+            .and_then(|kv| Rollout::parse(&kv.value))
+            .filter(|rollout| rollout.label == label);
+        let mut counts = BTreeMap::<u64, BTreeMap<Status, usize>>::new();
+        let mut behind = 0;
+        let mut matching = Vec::new();
+        let limit = usize::try_from(page.limit).unwrap_or(usize::MAX);
+        let mut size = PageSize::default();
+        let mut is_last = true;
         for (name, kv) in named(&set, "clients/", read.kvs)? {
             // Ignores values that another program wrote to these keys.
-            let Some(report) = REPORT_BOUND.read::<StoredReport>(&kv.value) else { continue };
-            *counts.entry(report.version).or_default().entry(report.status).or_default() += 1;
-            let client = Client { name: name.clone(), labels: report.labels.clone() };
-            let rolling = rollout.as_ref().filter(|rollout| client.is_selected(&set, rollout.steps_begun()));
+            let Some(report) = REPORT_BOUND.read::<StoredReport>(&kv.value) else {
+                continue;
+            };
+            *counts
+                .entry(report.version)
+                .or_default()
+                .entry(report.status)
+                .or_default() += 1;
+            let client = Client {
+                name: name.clone(),
+                labels: report.labels.clone(),
+            };
+            let rolling = rollout
+                .as_ref()
+                .filter(|rollout| client.is_selected(&set, rollout.steps_begun()));
             let runs = Some(report.version).filter(|_| report.status == Status::Applied);
-            let expected =
-                rolling.map(|rollout| rollout.version).or(labelled).filter(|expected| runs != Some(*expected));
+            let expected = rolling
+                .map(|rollout| rollout.version)
+                .or(labelled)
+                .filter(|expected| runs != Some(*expected));
             behind += usize::from(expected.is_some());
-            let document = report.document(&set, name, SessionId::of(kv.lease).to_string(), kv.mod_revision.get());
-            let client = ClientDocument { expected, ..document };
-            let is_new = page.from.as_ref().is_none_or(|place| client.name.as_bytes() > &*place.after);
+            let document = report.document(
+                &set,
+                name,
+                SessionId::of(kv.lease).to_string(),
+                kv.mod_revision.get(),
+            );
+            let client = ClientDocument {
+                expected,
+                ..document
+            };
+            let is_new = page
+                .from
+                .as_ref()
+                .is_none_or(|place| client.name.as_bytes() > &*place.after);
             if is_new && filter.matches(&client) {
                 is_last = matching.len() < limit && !size.is_full();
                 if is_last {
@@ -371,10 +539,33 @@ pub(crate) async fn list(
                 }
             }
         }
-        let last = matching.last().filter(|_| !is_last).map(|client| client.name.clone().into());
-        let next_page_token = last.map(|after| PageToken { revision, prefix: folder, after }.encode());
-        let page = Listing { items: matching, next_page_token, revision: revision.get() };
-        Ok(reply(StatusCode::OK, now, [], &ClientList { counts, behind, page }))
+        let last = matching
+            .last()
+            .filter(|_| !is_last)
+            .map(|client| client.name.clone().into());
+        let next_page_token = last.map(|after| {
+            PageToken {
+                revision,
+                prefix: folder,
+                after,
+            }
+            .encode()
+        });
+        let page = Listing {
+            items: matching,
+            next_page_token,
+            revision: revision.get(),
+        };
+        Ok(reply(
+            StatusCode::OK,
+            now,
+            [],
+            &ClientList {
+                counts,
+                behind,
+                page,
+            },
+        ))
     };
     rest.rendering.run(&set.namespace, bytes, answer).await
 }

@@ -1,6 +1,8 @@
-//! Counts for the list of sets: flags of the live release, and items of the draft that differ from it.
+//! Counts for the list of sets: flags of the live release, and items of the draft that differ from
+//! it.
 //!
-//! Counting reads all values. So the numbers are cached until the draft or the live release changes.
+//! Counting reads all values. So the numbers are cached until the draft or the live release
+//! changes.
 
 use model::{KeyRange, RangeRequest, Revision};
 
@@ -16,13 +18,41 @@ use crate::state::ReadAt;
 
 impl SetCounts {
     /// Numbers of a set whose live release is `live`.
-    pub(crate) async fn of(at: ReadAt<'_>, set: &ConfigSet, live: Option<u64>) -> Result<Self, Problem> {
-        let ReadAt { rest, caller, revision } = at;
-        let names = |range| at.range(RangeRequest { keys_only: true, ..RangeRequest::new(range) });
-        let items = names(set.folder("items/")).await.map_err(Problem::of_read)?.kvs;
-        let removed = names(KeyRange::Single(set.key("removed"))).await.map_err(Problem::of_read)?.kvs;
-        let changed = items.iter().chain(&removed).map(|kv| kv.mod_revision).max().unwrap_or(Revision::ZERO);
-        let counted = CountedState { changed, items: items.len(), live };
+    pub(crate) async fn of(
+        at: ReadAt<'_>,
+        set: &ConfigSet,
+        live: Option<u64>,
+    ) -> Result<Self, Problem> {
+        let ReadAt {
+            rest,
+            caller,
+            revision,
+        } = at;
+        let names = |range| {
+            at.range(RangeRequest {
+                keys_only: true,
+                ..RangeRequest::new(range)
+            })
+        };
+        let items = names(set.folder("items/"))
+            .await
+            .map_err(Problem::of_read)?
+            .kvs;
+        let removed = names(KeyRange::Single(set.key("removed")))
+            .await
+            .map_err(Problem::of_read)?
+            .kvs;
+        let changed = items
+            .iter()
+            .chain(&removed)
+            .map(|kv| kv.mod_revision)
+            .max()
+            .unwrap_or(Revision::ZERO);
+        let counted = CountedState {
+            changed,
+            items: items.len(),
+            live,
+        };
         let known = rest.config_counts.0.lock().get(&set.prefix()).copied();
         if let Some((_, numbers)) = known.filter(|(known, _)| *known == counted) {
             return Ok(numbers);
@@ -30,12 +60,22 @@ impl SetCounts {
         let live = base_at(rest, caller, set, live).await?;
         let draft_changes = match Draft::read_at(rest, caller, set, revision).await {
             Ok(draft) => Some(diff::count(&live.items, &draft.content.items)),
-            Err(problem) if matches!(problem.kind(), Kind::ConfigTooLarge | Kind::InvalidRequest) => None,
+            Err(problem)
+                if matches!(problem.kind(), Kind::ConfigTooLarge | Kind::InvalidRequest) =>
+            {
+                None
+            }
             Err(problem) => return Err(problem),
         };
         let flags = || live.items.values().filter(|item| is_flag(item)).count();
-        let flags = rest.rendering.run(&set.namespace, size(&live.items), flags).await;
-        let numbers = Self { flags, draft_changes };
+        let flags = rest
+            .rendering
+            .run(&set.namespace, size(&live.items), flags)
+            .await;
+        let numbers = Self {
+            flags,
+            draft_changes,
+        };
         let mut all = rest.config_counts.0.lock();
         if all.len() >= SETS_MAX {
             all.clear();

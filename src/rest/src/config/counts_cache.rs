@@ -28,6 +28,7 @@ pub(crate) struct CountedState {
 pub(crate) struct SetCounts {
     /// Flags of the live release.
     pub(crate) flags: usize,
-    /// Number of items that a release of the draft would change. `None`: the draft cannot be published.
+    /// Number of items that a release of the draft would change. `None`: the draft cannot be
+    /// published.
     pub(crate) draft_changes: Option<usize>,
 }

@@ -2,7 +2,9 @@
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH, LOCATION};
+use axum::http::header::{
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH, LOCATION,
+};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use model::{KeyRange, Revision};
@@ -44,7 +46,9 @@ pub(crate) struct WrittenItem {
 
 /// Whether parameter `secrets` asks for secrets in the clear.
 pub(crate) fn reveals_secrets(query: &mut Query) -> Result<bool, Problem> {
-    Ok(query.choice("secrets", &[("hide", false), ("reveal", true)])?.unwrap_or(false))
+    Ok(query
+        .choice("secrets", &[("hide", false), ("reveal", true)])?
+        .unwrap_or(false))
 }
 
 /// Shows an item of a draft in its original bytes.
@@ -77,41 +81,61 @@ pub(crate) async fn show(
     let reveals = reveals_secrets(&mut query)?;
     query.finish()?;
     let unless = Tags::parse(&headers, &IF_NONE_MATCH)?;
-    let keys = ["items/", "meta/"].map(|folder| KeyRange::Single(set.key(&format!("{folder}{key}"))));
+    let keys =
+        ["items/", "meta/"].map(|folder| KeyRange::Single(set.key(&format!("{folder}{key}"))));
     let (revision, [mut item, meta]) = read_together(&rest, &caller, keys, Revision::ZERO).await?;
     let Some(item) = item.pop() else {
-        return Err(Problem::new(Kind::ConfigNotFound, format!("there is no item {key}")).seen_at(revision));
+        return Err(
+            Problem::new(Kind::ConfigNotFound, format!("there is no item {key}")).seen_at(revision),
+        );
     };
     let mod_revision = item.mod_revision;
     let item = Item::of(&item, meta.first());
     let is_secret = is_sealed(&item.value);
     if is_secret && !reveals {
-        return Err(Problem::new(Kind::SecretHidden, format!("{key} is a secret; ask with secrets=reveal")));
+        return Err(Problem::new(
+            Kind::SecretHidden,
+            format!("{key} is a secret; ask with secrets=reveal"),
+        ));
     }
     let is_known = unless.is_some_and(|tags| tags.matches(mod_revision));
-    let mut response =
-        if is_known { StatusCode::NOT_MODIFIED.into_response() } else { raw(rest.vault.open(&set, &key, &item)?) };
+    let mut response = if is_known {
+        StatusCode::NOT_MODIFIED.into_response()
+    } else {
+        raw(rest.vault.open(&set, &key, &item)?)
+    };
     let headers = response.headers_mut();
     headers.insert(REVISION, revision.get().into());
     headers.insert(ETAG, etag(mod_revision));
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static(if is_secret { "no-store" } else { "no-cache" }));
+    headers.insert(
+        CACHE_CONTROL,
+        HeaderValue::from_static(if is_secret { "no-store" } else { "no-cache" }),
+    );
     Ok(response)
 }
 
-/// An answer with an item's bytes. The headers keep browsers from running them, because any client can store a page
-/// there.
+/// An answer with an item's bytes. The headers keep browsers from running them, because any client
+/// can store a page there.
 fn raw(item: Item) -> Response {
-    let content_type = item.content_type.and_then(|text| HeaderValue::try_from(text).ok());
+    let content_type = item
+        .content_type
+        .and_then(|text| HeaderValue::try_from(text).ok());
     let headers = [
-        (CONTENT_TYPE, content_type.unwrap_or(HeaderValue::from_static("application/octet-stream"))),
+        (
+            CONTENT_TYPE,
+            content_type.unwrap_or(HeaderValue::from_static("application/octet-stream")),
+        ),
         (CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox")),
-        (HeaderName::from_static("x-content-type-options"), HeaderValue::from_static("nosniff")),
+        (
+            HeaderName::from_static("x-content-type-options"),
+            HeaderValue::from_static("nosniff"),
+        ),
     ];
     (headers, Body::from(item.value)).into_response()
 }
 
-/// Puts an item of the draft. The body is the value, byte by byte. The `Content-Type` decides whether clients see a
-/// JSON value or a string. Clients get the item with the next release.
+/// Puts an item of the draft. The body is the value, byte by byte. The `Content-Type` decides
+/// whether clients see a JSON value or a string. Clients get the item with the next release.
 #[utoipa::path(
     put,
     path = "/configs/{app}/{env}/draft/{*key}",
@@ -145,23 +169,60 @@ pub(crate) async fn put(
     query.finish()?;
     let conditions = conditions_on(&headers, &format!("items/{key}"))?;
     let content_type = content_type(&headers)?;
-    let value = body::read(body, rest.handle.config().request_bytes_max, Kind::ValueTooLarge).await?;
+    let value = body::read(
+        body,
+        rest.handle.config().request_bytes_max,
+        Kind::ValueTooLarge,
+    )
+    .await?;
     let is_secret = match is_secret {
         Some(is_secret) => is_secret,
         None => !rest.secrets_among(&caller, &set, &[&key]).await?.is_empty(),
     };
-    let item = rest.stored_form(&set, &key, Item { value, content_type }, is_secret)?;
+    let item = rest.stored_form(
+        &set,
+        &key,
+        Item {
+            value,
+            content_type,
+        },
+        is_secret,
+    )?;
     let writes = Write::item(&key, &item, &rest.written_by(&caller)).into();
-    let edit = EditDraft { set: set.prefix(), writes, conditions, draft: None };
+    let edit = EditDraft {
+        set: set.prefix(),
+        writes,
+        conditions,
+        draft: None,
+    };
     let (revision, before) = edit_draft(&rest, &caller, edit).await?;
-    let created = before.first().is_none_or(|before| *before == Revision::ZERO);
-    let status = if created { StatusCode::CREATED } else { StatusCode::OK };
+    let created = before
+        .first()
+        .is_none_or(|before| *before == Revision::ZERO);
+    let status = if created {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
+    };
     let location = (LOCATION, set.item_url(&key));
     let answer = || {
-        let written = WrittenItem { key, value: document(&item).value, mod_revision: revision.get(), created };
-        reply(status, revision, [(ETAG, format!("\"{revision}\"")), location], &written)
+        let written = WrittenItem {
+            key,
+            value: document(&item).value,
+            mod_revision: revision.get(),
+            created,
+        };
+        reply(
+            status,
+            revision,
+            [(ETAG, format!("\"{revision}\"")), location],
+            &written,
+        )
     };
-    Ok(rest.rendering.run(&set.namespace, item.value.len(), answer).await)
+    Ok(rest
+        .rendering
+        .run(&set.namespace, item.value.len(), answer)
+        .await)
 }
 
 /// Deletes an item of the draft. Repeating it is safe.
@@ -188,32 +249,55 @@ pub(crate) async fn delete(
 ) -> Result<Response, Problem> {
     let conditions = conditions_on(&headers, &format!("items/{key}"))?;
     let writes = Write::no_item(&key).into();
-    let edit = EditDraft { set: set.prefix(), writes, conditions, draft: None };
+    let edit = EditDraft {
+        set: set.prefix(),
+        writes,
+        conditions,
+        draft: None,
+    };
     let (revision, _) = edit_draft(&rest, &caller, edit).await?;
     Ok(no_content(revision))
 }
 
 impl Rest {
     /// The item in its stored form: encrypted if it is a secret.
-    pub(crate) fn stored_form(&self, set: &ConfigSet, key: &str, item: Item, is_secret: bool) -> Result<Item, Problem> {
+    pub(crate) fn stored_form(
+        &self,
+        set: &ConfigSet,
+        key: &str,
+        item: Item,
+        is_secret: bool,
+    ) -> Result<Item, Problem> {
         if is_sealed(&item.value) {
-            // Accepts an encrypted value only if it was made for this item, as in an export. No member could read it
-            // otherwise.
+            // Accepts an encrypted value only if it was made for this item, as in an export. No
+            // member could read it otherwise.
             self.vault.open(set, key, &item)?;
             return Ok(item);
         }
-        if is_secret { self.vault.seal(set, key, item) } else { Ok(item) }
+        if is_secret {
+            self.vault.seal(set, key, item)
+        } else {
+            Ok(item)
+        }
     }
 
     /// Metadata of a write that `caller` makes now.
     pub(crate) fn written_by(&self, caller: &Caller) -> ItemMeta {
-        ItemMeta { content_type: None, author: caller.user.clone(), at_ms: self.handle.wall_clock_ms() }
+        ItemMeta {
+            content_type: None,
+            author: caller.user.clone(),
+            at_ms: self.handle.wall_clock_ms(),
+        }
     }
 }
 
 fn content_type(headers: &HeaderMap) -> Result<Option<String>, Problem> {
-    let Some(value) = body::media_type(headers) else { return Ok(None) };
-    let text = value.to_str().map_err(|_| Problem::invalid("Content-Type is not text"))?;
+    let Some(value) = body::media_type(headers) else {
+        return Ok(None);
+    };
+    let text = value
+        .to_str()
+        .map_err(|_| Problem::invalid("Content-Type is not text"))?;
     check_content_type(text)?;
     Ok(Some(text.to_owned()))
 }
@@ -221,7 +305,13 @@ fn content_type(headers: &HeaderMap) -> Result<Option<String>, Problem> {
 /// The conditions of the headers for a key that is relative to the set.
 pub(crate) fn conditions_on(headers: &HeaderMap, key: &str) -> Result<Vec<Condition>, Problem> {
     let expected = expectations(headers)?;
-    Ok(expected.into_iter().map(|expect| Condition { key: key.to_owned().into(), expect }).collect())
+    Ok(expected
+        .into_iter()
+        .map(|expect| Condition {
+            key: key.to_owned().into(),
+            expect,
+        })
+        .collect())
 }
 
 /// Edits a draft in one revision. Returns it, and the previous revisions of the written keys.
@@ -230,15 +320,24 @@ pub(crate) async fn edit_draft(
     caller: &Caller,
     edit: EditDraft,
 ) -> Result<(Revision, Vec<Revision>), Problem> {
-    let (revision, outcome) = rest.handle.run(caller.identity(), edit).await.map_err(Problem::of_write)?;
+    let (revision, outcome) = rest
+        .handle
+        .run(caller.identity(), edit)
+        .await
+        .map_err(Problem::of_write)?;
     match outcome {
         EditOutcome::Edited { before } => Ok((revision, before)),
-        EditOutcome::Conflict { key, current } => Err(conflict(&String::from_utf8_lossy(&key), current, revision)),
+        EditOutcome::Conflict { key, current } => {
+            Err(conflict(&String::from_utf8_lossy(&key), current, revision))
+        }
         EditOutcome::DraftChanged => Err(draft_changed().seen_at(revision)),
     }
 }
 
 /// The problem of a draft that has changed since the client read it.
 pub(crate) fn draft_changed() -> Problem {
-    Problem::new(Kind::VersionConflict, "the draft has changed since; nothing was written")
+    Problem::new(
+        Kind::VersionConflict,
+        "the draft has changed since; nothing was written",
+    )
 }

@@ -1,4 +1,5 @@
-//! A draft as a whole: shows its items and pending changes, edits several items in one revision, and resets it.
+//! A draft as a whole: shows its items and pending changes, edits several items in one revision,
+//! and resets it.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,8 @@ use crate::request::reply::{no_content, reply};
 use crate::request::timestamp::Timestamp;
 use crate::state::Rest;
 
-/// Maximum number of times that a request reads a draft, if other clients change it in the meantime.
+/// Maximum number of times that a request reads a draft, if other clients change it in the
+/// meantime.
 pub(crate) const ATTEMPTS_MAX: usize = 5;
 
 /// A draft.
@@ -76,7 +78,9 @@ impl DraftItemDocument {
         Self {
             item: document(item),
             mod_revision: written.at.get(),
-            author: meta.map(|meta| meta.author.clone()).filter(|author| !author.is_empty()),
+            author: meta
+                .map(|meta| meta.author.clone())
+                .filter(|author| !author.is_empty()),
             written_at: meta.and_then(|meta| Timestamp::of_ms(meta.at_ms)),
         }
     }
@@ -99,8 +103,17 @@ pub(crate) struct EditedDraft {
 impl EditedDraft {
     /// Counts `writes` by their effect. `before` has the previous revision of each written key.
     pub(crate) fn of(writes: &[Write], before: &[Revision], revision: Revision) -> Self {
-        let mut done = Self { created: 0, replaced: 0, deleted: 0, revision: revision.get() };
-        for (write, before) in writes.iter().zip(before).filter(|(write, _)| write.key.starts_with(b"items/")) {
+        let mut done = Self {
+            created: 0,
+            replaced: 0,
+            deleted: 0,
+            revision: revision.get(),
+        };
+        for (write, before) in writes
+            .iter()
+            .zip(before)
+            .filter(|(write, _)| write.key.starts_with(b"items/"))
+        {
             match (write.value.is_some(), *before > Revision::ZERO) {
                 (true, false) => done.created += 1,
                 (true, true) => done.replaced += 1,
@@ -138,17 +151,26 @@ pub(crate) async fn show(
     let view = View::of(&mut query)?;
     query.finish()?;
     let draft = Draft::read(&rest, &caller, &set).await?;
-    let (revision, etag) = (draft.revision, [(ETAG, format!("\"{}\"", draft.changed))]);
+    let revision = draft.revision;
+    let etag = [(ETAG, format!("\"{}\"", draft.changed))];
     let bytes = size(&draft.content.items);
     if view == View::Values {
-        let answer = || reply(StatusCode::OK, revision, etag, &Plain::of(&draft.content.items).values);
+        let answer = || {
+            reply(
+                StatusCode::OK,
+                revision,
+                etag,
+                &Plain::of(&draft.content.items).values,
+            )
+        };
         return Ok(rest.rendering.run(&set.namespace, bytes, answer).await);
     }
     let live = version_of(&rest, &caller, &set, LIVE).await?;
     let live = base_at(&rest, &caller, &set, live).await?;
     let answer = || {
         let items = draft.content.items.iter().zip(draft.written.values());
-        let items = items.map(|((key, item), written)| (key.clone(), DraftItemDocument::of(item, written)));
+        let items =
+            items.map(|((key, item), written)| (key.clone(), DraftItemDocument::of(item, written)));
         let document = DraftDocument {
             plain: Plain::of(&draft.content.items),
             items: (view == View::Full).then(|| items.collect()),
@@ -158,14 +180,17 @@ pub(crate) async fn show(
         };
         reply(StatusCode::OK, revision, etag, &document)
     };
-    Ok(rest.rendering.run(&set.namespace, bytes + size(&live.items), answer).await)
+    Ok(rest
+        .rendering
+        .run(&set.namespace, bytes + size(&live.items), answer)
+        .await)
 }
 
 /// Changes several items of the draft in one revision, all or none.
 ///
-/// The body is an object. Each member replaces the item of that name as a whole, and `null` deletes the item. Clients
-/// see the changes with the next release. A new value of a secret is encrypted too; an item becomes one by a `PUT` with
-/// `secret=true`.
+/// The body is an object. Each member replaces the item of that name as a whole, and `null` deletes
+/// the item. Clients see the changes with the next release. A new value of a secret is encrypted
+/// too; an item becomes one by a `PUT` with `secret=true`.
 #[utoipa::path(
     patch,
     path = "/configs/{app}/{env}/draft",
@@ -196,15 +221,33 @@ pub(crate) async fn edit(
         // Every set has a draft, though it may be empty.
         Some(Tags::Any) | None => None,
     };
-    let writes = writes_of(&rest.changes(&caller, &set, &request).await?, &rest, &caller);
-    let edit = EditDraft { set: set.prefix(), writes: writes.clone(), conditions: vec![], draft };
+    let writes = writes_of(
+        &rest.changes(&caller, &set, &request).await?,
+        &rest,
+        &caller,
+    );
+    let edit = EditDraft {
+        set: set.prefix(),
+        writes: writes.clone(),
+        conditions: vec![],
+        draft,
+    };
     let (revision, before) = edit_draft(&rest, &caller, edit).await?;
     let etag = (ETAG, format!("\"{revision}\""));
-    Ok(reply(StatusCode::OK, revision, [etag], &EditedDraft::of(&writes, &before, revision)))
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [etag],
+        &EditedDraft::of(&writes, &before, revision),
+    ))
 }
 
 /// The writes that make these changes of a draft, for `caller`.
-pub(crate) fn writes_of(changes: &BTreeMap<String, Option<Item>>, rest: &Rest, caller: &Caller) -> Vec<Write> {
+pub(crate) fn writes_of(
+    changes: &BTreeMap<String, Option<Item>>,
+    rest: &Rest,
+    caller: &Caller,
+) -> Vec<Write> {
     let meta = rest.written_by(caller);
     let writes = changes.iter().flat_map(|(key, item)| match item {
         Some(item) => Write::item(key, item, &meta),
@@ -213,7 +256,8 @@ pub(crate) fn writes_of(changes: &BTreeMap<String, Option<Item>>, rest: &Rest, c
     writes.collect()
 }
 
-/// Discards all edits: the draft holds the items and the schema of the live release again. Repeating it is safe.
+/// Discards all edits: the draft holds the items and the schema of the live release again.
+/// Repeating it is safe.
 #[utoipa::path(
     delete,
     path = "/configs/{app}/{env}/draft",
@@ -234,11 +278,19 @@ pub(crate) async fn reset(
         let live = version_of(&rest, &caller, &set, LIVE).await?;
         let live = base_at(&rest, &caller, &set, live).await?;
         let writes = draft.content.writes_to(&live, &rest.written_by(&caller));
-        let edit = EditDraft { set: set.prefix(), writes, conditions: vec![], draft: Some(draft.revision) };
+        let edit = EditDraft {
+            set: set.prefix(),
+            writes,
+            conditions: vec![],
+            draft: Some(draft.revision),
+        };
         match edit_draft(&rest, &caller, edit).await {
             Err(problem) if problem.kind() == Kind::VersionConflict => {}
             edited => return Ok(no_content(edited?.0)),
         }
     }
-    Err(Problem::new(Kind::DraftChanged, "the draft was changed each time while it was being reset"))
+    Err(Problem::new(
+        Kind::DraftChanged,
+        "the draft was changed each time while it was being reset",
+    ))
 }

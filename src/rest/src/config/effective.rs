@@ -1,5 +1,5 @@
-//! A configuration as its clients read it: one document of all layers, with an ETag. Clients can poll with the tag, or
-//! wait for a change.
+//! A configuration as its clients read it: one document of all layers, with an ETag. Clients can
+//! poll with the tag, or wait for a change.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -102,13 +102,20 @@ impl ConfigDocument {
         revision: Revision,
     ) -> Result<Self, Problem> {
         effective.check_memory()?;
-        let (mut plain, mut items) = (Plain::default(), BTreeMap::new());
+        let mut plain = Plain::default();
+        let mut items = BTreeMap::new();
         for (key, (layer, item)) in effective.items() {
             let set = &selection.layers[layer];
             let item = rest.shown(set, key, item, reveals)?;
             plain.add(key, &item);
             if view == View::Full {
-                items.insert(key.to_owned(), LayeredItem { item, layer: set.env.clone() });
+                items.insert(
+                    key.to_owned(),
+                    LayeredItem {
+                        item,
+                        layer: set.env.clone(),
+                    },
+                );
             }
         }
         let set = selection.set();
@@ -132,11 +139,16 @@ impl ConfigDocument {
 /// The layers of a configuration at these versions.
 pub(crate) fn layers(selection: &Selection, versions: &[Option<u64>]) -> Vec<LayerDocument> {
     let layers = selection.layers.iter().zip(versions);
-    layers.map(|(set, version)| LayerDocument { env: set.env.clone(), version: *version }).collect()
+    layers
+        .map(|(set, version)| LayerDocument {
+            env: set.env.clone(),
+            version: *version,
+        })
+        .collect()
 }
 
-/// The ETag of a configuration. Releases never change, so their numbers identify it within a history. After a restore,
-/// another release can get the same number.
+/// The ETag of a configuration. Releases never change, so their numbers identify it within a
+/// history. After a restore, another release can get the same number.
 fn tag(epoch: Epoch, selection: &Selection, versions: &[Option<u64>]) -> String {
     let mut tag = String::from("\"");
     for (set, version) in selection.layers.iter().zip(versions) {
@@ -149,17 +161,24 @@ fn tag(epoch: Epoch, selection: &Selection, versions: &[Option<u64>]) -> String 
 
 /// Whether `If-None-Match` names `tag`.
 fn is_known(headers: &HeaderMap, tag: &str) -> Result<bool, Problem> {
-    let Some(value) = headers.get(IF_NONE_MATCH) else { return Ok(false) };
-    let text = value.to_str().ok().filter(|text| text.len() <= TAGS_BYTES_MAX);
+    let Some(value) = headers.get(IF_NONE_MATCH) else {
+        return Ok(false);
+    };
+    let text = value
+        .to_str()
+        .ok()
+        .filter(|text| text.len() <= TAGS_BYTES_MAX);
     let text = text.ok_or_else(|| Problem::invalid("If-None-Match is not a list of ETags"))?;
     // A tag holds commas, so the list is not split at them.
     Ok(text.trim() == "*" || text.match_indices(tag).next().is_some())
 }
 
-/// Shows the configuration of an application in an environment: the items of all its layers in one document.
+/// Shows the configuration of an application in an environment: the items of all its layers in one
+/// document.
 ///
-/// With `wait` and `If-None-Match`, the request waits for a change, and the answer is 304 if none comes. Before the
-/// first release, `wait` alone waits for that release, and the answer is 404 if none comes.
+/// With `wait` and `If-None-Match`, the request waits for a change, and the answer is 304 if none
+/// comes. Before the first release, `wait` alone waits for that release, and the answer is 404 if
+/// none comes.
 #[utoipa::path(
     get,
     path = "/configs/{app}/{env}",
@@ -198,15 +217,20 @@ pub(crate) async fn show(
     let view = (View::of(&mut query)?, reveals_secrets(&mut query)?);
     let wait = wait::in_query(&mut query)?;
     query.finish()?;
-    let (mut revision, mut pointers) = Pointers::read(&rest, &caller, &selection, Revision::ZERO).await?;
+    let (mut revision, mut pointers) =
+        Pointers::read(&rest, &caller, &selection, Revision::ZERO).await?;
     let before = pointers.versions(&selection);
-    let is_awaited = is_known(&headers, &tag(rest.epoch(), &selection, &before))? || before[selection.own].is_none();
+    let is_awaited = is_known(&headers, &tag(rest.epoch(), &selection, &before))?
+        || before[selection.own].is_none();
     if is_awaited && !wait.is_zero() {
         let changed = until_changed(&rest, &caller, &selection, (revision, pointers), wait);
         let mut permission = rest.handle.auth().watch_permission(&caller);
         // The next read checks the rights.
         let changed = permission.during(|_| Ok(()), changed);
-        (revision, pointers) = rest.unless_stopping(changed).await?.map_err(Problem::of_read)??;
+        (revision, pointers) = rest
+            .unless_stopping(changed)
+            .await?
+            .map_err(Problem::of_read)??;
     }
     let versions = pointers.versions(&selection);
     let tag = tag(rest.epoch(), &selection, &versions);
@@ -216,7 +240,9 @@ pub(crate) async fn show(
     } else {
         let effective = Effective::read(&rest, &caller, &selection, versions).await?;
         if !effective.has_release(selection.own) {
-            return Err(missing(&rest, &caller, &selection, version).await.seen_at(revision));
+            return Err(missing(&rest, &caller, &selection, version)
+                .await
+                .seen_at(revision));
         }
         let answer = || {
             let document = ConfigDocument::of(&rest, &selection, view, &effective, revision)?;
@@ -225,19 +251,28 @@ pub(crate) async fn show(
                 View::Document | View::Full => json_response(&document),
             })
         };
-        rest.rendering.run(&selection.set().namespace, effective.size(), answer).await?
+        rest.rendering
+            .run(&selection.set().namespace, effective.size(), answer)
+            .await?
     };
     let headers = response.headers_mut();
     headers.insert(REVISION, revision.get().into());
-    headers.insert(ETAG, HeaderValue::try_from(tag).expect("names of environments are header values"));
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static(if view.1 { "no-store" } else { "no-cache" }));
+    headers.insert(
+        ETAG,
+        HeaderValue::try_from(tag).expect("names of environments are header values"),
+    );
+    headers.insert(
+        CACHE_CONTROL,
+        HeaderValue::from_static(if view.1 { "no-store" } else { "no-cache" }),
+    );
     if let Some(version) = version {
         headers.insert(CONFIG_VERSION, version.into());
     }
     Ok(response)
 }
 
-/// Waits until the pointers lead to another configuration, and returns them; returns the newest at the deadline.
+/// Waits until the pointers lead to another configuration, and returns them; returns the newest at
+/// the deadline.
 async fn until_changed(
     rest: &Rest,
     caller: &Identity,
@@ -263,20 +298,46 @@ async fn until_changed(
 }
 
 /// Explains why there is no configuration, and names the next step.
-async fn missing(rest: &Rest, caller: &Identity, selection: &Selection, version: Option<u64>) -> Problem {
-    let (set, label) = (selection.set(), &selection.label);
-    let (name, url) = (format!("{}/{}", set.app, set.env), set.url());
-    // A caller that may read releases may lack the right to read these keys. Then the answer has less detail.
+async fn missing(
+    rest: &Rest,
+    caller: &Identity,
+    selection: &Selection,
+    version: Option<u64>,
+) -> Problem {
+    let set = selection.set();
+    let label = &selection.label;
+    let name = format!("{}/{}", set.app, set.env);
+    let url = set.url();
+    // A caller that may read releases may lack the right to read these keys. Then the answer has
+    // less detail.
     let latest = RangeRequest::new(KeyRange::Single(set.key("latest")));
-    let has_releases = rest.handle.range(caller, latest).await.is_ok_and(|read| !read.kvs.is_empty());
+    let has_releases = rest
+        .handle
+        .range(caller, latest)
+        .await
+        .is_ok_and(|read| !read.kvs.is_empty());
     let detail = match version {
         Some(version) => format!("there is no release {version} of {name}"),
-        None if has_releases => format!("no release of {name} has the label {label}: PUT {url}/labels/{label} sets it"),
+        None if has_releases => {
+            format!("no release of {name} has the label {label}: PUT {url}/labels/{label} sets it")
+        }
         None => {
-            let count = RangeRequest { count_only: true, ..RangeRequest::new(set.folder("items/")) };
-            let next = match rest.handle.range(caller, count).await.map_or(0, |read| read.count) {
-                0 => format!("add items with \"quorate config set {name} KEY=VALUE\" or PATCH {url}/draft"),
-                _ => format!("publish the draft with \"quorate config publish {name}\" or POST {url}/releases"),
+            let count = RangeRequest {
+                count_only: true,
+                ..RangeRequest::new(set.folder("items/"))
+            };
+            let next = match rest
+                .handle
+                .range(caller, count)
+                .await
+                .map_or(0, |read| read.count)
+            {
+                0 => format!(
+                    "add items with \"quorate config set {name} KEY=VALUE\" or PATCH {url}/draft"
+                ),
+                _ => format!(
+                    "publish the draft with \"quorate config publish {name}\" or POST {url}/releases"
+                ),
             };
             format!("nothing is published yet; {next}")
         }
@@ -295,16 +356,31 @@ mod tests {
     fn a_tag_is_known_as_a_whole() {
         let set = ConfigSet::parse(Namespace::default(), "shop", "prod").unwrap();
         let selection = Selection::of(set, &mut Query::default()).unwrap();
-        let tag = tag(Epoch::of(ClusterId::new(7)), &selection, &[Some(3), Some(42)]);
+        let tag = tag(
+            Epoch::of(ClusterId::new(7)),
+            &selection,
+            &[Some(3), Some(42)],
+        );
         assert_eq!(tag, "\"base:3,prod:42.7\"");
         let known = |text: &str| {
-            let headers = HeaderMap::from_iter([(IF_NONE_MATCH, HeaderValue::from_str(text).unwrap())]);
+            let headers =
+                HeaderMap::from_iter([(IF_NONE_MATCH, HeaderValue::from_str(text).unwrap())]);
             is_known(&headers, &tag).unwrap()
         };
-        for text in ["\"base:3,prod:42.7\"", "W/\"base:3,prod:42.7\"", "\"x\", \"base:3,prod:42.7\"", "*"] {
+        for text in [
+            "\"base:3,prod:42.7\"",
+            "W/\"base:3,prod:42.7\"",
+            "\"x\", \"base:3,prod:42.7\"",
+            "*",
+        ] {
             assert!(known(text), "{text}");
         }
-        for text in ["\"base:3,prod:42\"", "\"base:3,prod:42.8\"", "\"prod:42.7\"", "base:3,prod:42.7"] {
+        for text in [
+            "\"base:3,prod:42\"",
+            "\"base:3,prod:42.8\"",
+            "\"prod:42.7\"",
+            "base:3,prod:42.7",
+        ] {
             assert!(!known(text), "{text}");
         }
         assert!(!is_known(&HeaderMap::new(), &tag).unwrap());

@@ -1,7 +1,7 @@
 //! Items in requests and answers: plain JSON, with metadata on request.
 //!
-//! In plain JSON, an item with a JSON media type is that value. Other text is a string, and other bytes are a string in
-//! base64. The draft keeps the original bytes, for etcd's clients to read.
+//! In plain JSON, an item with a JSON media type is that value. Other text is a string, and other
+//! bytes are a string in base64. The draft keeps the original bytes, for etcd's clients to read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,8 @@ const JSON: &str = "application/json";
 /// Memory of an item in an answer in bytes, without its texts.
 const ITEM_BYTES: usize = 128;
 
-/// Assumed memory for each byte of a secret in JSON. The estimate cannot look into an encrypted value.
+/// Assumed memory for each byte of a secret in JSON. The estimate cannot look into an encrypted
+/// value.
 const SECRET_JSON_FACTOR: usize = 32;
 
 /// Items by their keys.
@@ -84,7 +85,9 @@ pub(crate) struct Plain {
 impl View {
     /// Reads parameter `view`.
     pub(crate) fn of(query: &mut Query) -> Result<Self, Problem> {
-        Ok(query.choice("view", &[("values", Self::Values), ("full", Self::Full)])?.unwrap_or(Self::Document))
+        Ok(query
+            .choice("view", &[("values", Self::Values), ("full", Self::Full)])?
+            .unwrap_or(Self::Document))
     }
 }
 
@@ -92,7 +95,9 @@ impl Plain {
     /// Items with all secrets hidden.
     pub(crate) fn of(items: &Items) -> Self {
         let mut plain = Self::default();
-        items.iter().for_each(|(key, item)| plain.add(key, &document(item)));
+        items
+            .iter()
+            .for_each(|(key, item)| plain.add(key, &document(item)));
         plain
     }
 
@@ -107,7 +112,10 @@ impl Plain {
 
 /// Size of the items in bytes, with their keys.
 pub(crate) fn size(items: &Items) -> usize {
-    items.iter().map(|(key, item)| key.len() + item.value.len()).sum()
+    items
+        .iter()
+        .map(|(key, item)| key.len() + item.value.len())
+        .sum()
 }
 
 /// Estimates the memory in bytes that an item needs in an answer.
@@ -121,12 +129,21 @@ pub(crate) fn memory(key: &str, item: &Item) -> usize {
 }
 
 /// Refuses items that need too much memory in an answer.
-pub(crate) fn check_memory<'i>(items: impl IntoIterator<Item = (&'i String, &'i Item)>) -> Result<(), Problem> {
-    if items.into_iter().map(|(key, item)| memory(key, item)).sum::<usize>() <= PARSED_BYTES_MAX {
+pub(crate) fn check_memory<'i>(
+    items: impl IntoIterator<Item = (&'i String, &'i Item)>,
+) -> Result<(), Problem> {
+    if items
+        .into_iter()
+        .map(|(key, item)| memory(key, item))
+        .sum::<usize>()
+        <= PARSED_BYTES_MAX
+    {
         return Ok(());
     }
     let mib = PARSED_BYTES_MAX / 1024 / 1024;
-    let detail = format!("the items need more than {mib} MiB when their JSON is parsed; store large JSON as text");
+    let detail = format!(
+        "the items need more than {mib} MiB when their JSON is parsed; store large JSON as text"
+    );
     Err(Problem::new(Kind::ConfigTooLarge, detail))
 }
 
@@ -136,13 +153,21 @@ pub(crate) fn of_plain(value: &Value) -> Item {
         Value::String(text) => (text.clone(), TEXT),
         value => (value.to_string(), JSON),
     };
-    Item { value: value.into(), content_type: Some(content_type.to_owned()) }
+    Item {
+        value: value.into(),
+        content_type: Some(content_type.to_owned()),
+    }
 }
 
 /// The media type without its parameters, in lower case.
 fn essence(item: &Item) -> String {
     let content_type = item.content_type.as_deref().unwrap_or_default();
-    content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
+    content_type
+        .split(';')
+        .next()
+        .unwrap_or_default()
+        .trim()
+        .to_ascii_lowercase()
 }
 
 /// Whether the media type is one of JSON.
@@ -151,7 +176,8 @@ pub(crate) fn is_json(item: &Item) -> bool {
     essence == JSON || essence.ends_with("+json")
 }
 
-/// Whether plain JSON expresses an item completely. `null` does not, because it means that there is no item.
+/// Whether plain JSON expresses an item completely. `null` does not, because it means that there is
+/// no item.
 pub(crate) fn is_plain(item: &Item) -> bool {
     let EncodedValue { value, encoding } = show(item);
     let says_all = match essence(item).as_str() {
@@ -168,7 +194,11 @@ pub(crate) fn plain(item: &Item) -> Value {
 }
 
 fn show(item: &Item) -> EncodedValue {
-    let wanted = if is_json(item) { RequestedEncoding::Json } else { RequestedEncoding::Auto };
+    let wanted = if is_json(item) {
+        RequestedEncoding::Json
+    } else {
+        RequestedEncoding::Auto
+    };
     wanted.show(&item.value)
 }
 
@@ -176,10 +206,20 @@ fn show(item: &Item) -> EncodedValue {
 pub(crate) fn document(item: &Item) -> ItemDocument {
     let content_type = item.content_type.clone();
     if is_sealed(&item.value) {
-        return ItemDocument { value: None, encoding: None, content_type, secret: true };
+        return ItemDocument {
+            value: None,
+            encoding: None,
+            content_type,
+            secret: true,
+        };
     }
     let EncodedValue { value, encoding } = show(item);
-    ItemDocument { value: Some(value), encoding: Some(encoding), content_type, secret: false }
+    ItemDocument {
+        value: Some(value),
+        encoding: Some(encoding),
+        content_type,
+        secret: false,
+    }
 }
 
 /// Checks a media type. It is stored as it is, and later sent as a header.
@@ -188,7 +228,9 @@ pub(crate) fn check_content_type(text: &str) -> Result<(), Problem> {
     if (1..=CONTENT_TYPE_BYTES_MAX).contains(&text.len()) && text.contains('/') && is_header {
         return Ok(());
     }
-    Err(Problem::invalid(format!("a media type is type/subtype, of at most {CONTENT_TYPE_BYTES_MAX} bytes of ASCII")))
+    Err(Problem::invalid(format!(
+        "a media type is type/subtype, of at most {CONTENT_TYPE_BYTES_MAX} bytes of ASCII"
+    )))
 }
 
 impl Rest {
@@ -203,7 +245,10 @@ impl Rest {
         if !reveals || !is_sealed(&item.value) {
             return Ok(document(item));
         }
-        Ok(ItemDocument { secret: true, ..document(&self.vault.open(set, key, item)?) })
+        Ok(ItemDocument {
+            secret: true,
+            ..document(&self.vault.open(set, key, item)?)
+        })
     }
 
     /// Converts changes of `set` from plain JSON. `null` deletes an item.
@@ -217,29 +262,45 @@ impl Rest {
             return Err(Problem::of_write(Invalid::TooMany));
         }
         changes.keys().try_for_each(|key| check_item(key))?;
-        let written = changes.iter().filter(|(_, value)| !value.is_null()).map(|(key, _)| key.as_str());
-        let secrets = self.secrets_among(caller, set, &written.collect::<Vec<_>>()).await?;
+        let written = changes
+            .iter()
+            .filter(|(_, value)| !value.is_null())
+            .map(|(key, _)| key.as_str());
+        let secrets = self
+            .secrets_among(caller, set, &written.collect::<Vec<_>>())
+            .await?;
         let change = |(key, value): (&String, &Value)| {
-            let item = (!value.is_null()).then(|| self.stored_form(set, key, of_plain(value), secrets.contains(key)));
+            let item = (!value.is_null())
+                .then(|| self.stored_form(set, key, of_plain(value), secrets.contains(key)));
             Ok((key.clone(), item.transpose()?))
         };
         changes.iter().map(change).collect()
     }
 
-    /// Selects the keys whose items in the draft are secrets. A new value of a secret is a secret too, unless the
-    /// request states otherwise.
+    /// Selects the keys whose items in the draft are secrets. A new value of a secret is a secret
+    /// too, unless the request states otherwise.
     pub(crate) async fn secrets_among(
         &self,
         caller: &Caller,
         set: &ConfigSet,
         keys: &[&str],
     ) -> Result<BTreeSet<String>, Problem> {
-        self.handle.confirm_reads().await.map_err(Problem::of_read)?;
+        self.handle
+            .confirm_reads()
+            .await
+            .map_err(Problem::of_read)?;
         let mut secrets = BTreeSet::new();
         for key in keys {
             let single = KeyRange::Single(set.key(&format!("items/{key}")));
-            let read = RangeRequest { serializable: true, ..RangeRequest::new(single) };
-            let read = self.handle.range(caller, read).await.map_err(Problem::of_read)?;
+            let read = RangeRequest {
+                serializable: true,
+                ..RangeRequest::new(single)
+            };
+            let read = self
+                .handle
+                .range(caller, read)
+                .await
+                .map_err(Problem::of_read)?;
             if read.kvs.first().is_some_and(|kv| is_sealed(&kv.value)) {
                 secrets.insert((*key).to_owned());
             }
@@ -256,7 +317,10 @@ mod tests {
     use super::*;
 
     fn item(value: &'static [u8], content_type: &str) -> Item {
-        Item { value: value.into(), content_type: Some(content_type.to_owned()).filter(|text| !text.is_empty()) }
+        Item {
+            value: value.into(),
+            content_type: Some(content_type.to_owned()).filter(|text| !text.is_empty()),
+        }
     }
 
     #[test]
@@ -268,7 +332,10 @@ mod tests {
             (json!(""), "", TEXT),
         ] {
             let item = of_plain(&value);
-            assert_eq!((&*item.value, item.content_type.as_deref()), (bytes.as_bytes(), Some(content_type)));
+            assert_eq!(
+                (&*item.value, item.content_type.as_deref()),
+                (bytes.as_bytes(), Some(content_type))
+            );
             assert!(is_plain(&item) && plain(&item) == value, "{value}");
         }
     }
@@ -286,7 +353,11 @@ mod tests {
             (b"\xff", "", json!("/w=="), false),
         ] {
             let item = item(value, content_type);
-            assert_eq!((plain(&item), is_plain(&item)), (expected, is_all), "{value:?} {content_type}");
+            assert_eq!(
+                (plain(&item), is_plain(&item)),
+                (expected, is_all),
+                "{value:?} {content_type}"
+            );
         }
     }
 
@@ -294,7 +365,10 @@ mod tests {
     fn a_secret_has_no_value() {
         let secret = item(b"quorate-secret-1:x", TEXT);
         assert!(!is_plain(&secret));
-        let items = Items::from([("password".to_owned(), secret), ("user".to_owned(), item(b"ann", TEXT))]);
+        let items = Items::from([
+            ("password".to_owned(), secret),
+            ("user".to_owned(), item(b"ann", TEXT)),
+        ]);
         let expected = json!({"values": {"user": "ann"}, "secrets": ["password"]});
         assert_eq!(serde_json::to_value(Plain::of(&items)).unwrap(), expected);
     }

@@ -1,11 +1,12 @@
 //! Selects the releases of a client: one for each layer.
 //!
-//! - The layers of `{app}/{env}` are, lowest first, the sets `{app}/base`, `{app}/{env}` and, for a client of a
-//!   cluster, `{app}/{env}.{cluster}`. A client can list other environments instead.
-//! - Each layer has one release, or none. The set's own layer has the pinned version, or else the release of the label.
-//!   Any other layer has the release of the same label, or else that of `live`.
-//! - During a rollout to the label, a client of a step that has begun gets the new release. All other clients keep the
-//!   label's release.
+//! - The layers of `{app}/{env}` are, lowest first, the sets `{app}/base`, `{app}/{env}` and, for a
+//!   client of a cluster, `{app}/{env}.{cluster}`. A client can list other environments instead.
+//! - Each layer has one release, or none. The set's own layer has the pinned version, or else the
+//!   release of the label. Any other layer has the release of the same label, or else that of
+//!   `live`.
+//! - During a rollout to the label, a client of a step that has begun gets the new release. All
+//!   other clients keep the label's release.
 //! - An item replaces the whole item of the same key in lower layers.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,8 +31,8 @@ const LABELS_MAX: usize = 64;
 /// Longest name or value of a client's label, in bytes.
 const LABEL_BYTES_MAX: usize = 256;
 
-/// Longest rollout that can select a client, in bytes. Each stream parses each change of a rollout, and an active one is
-/// never longer.
+/// Longest rollout that can select a client, in bytes. Each stream parses each change of a rollout,
+/// and an active one is never longer.
 const ACTIVE_ROLLOUT_BYTES_MAX: usize = 64 * 1024;
 
 /// The configuration that a client requests.
@@ -59,26 +60,43 @@ impl Selection {
     pub(crate) fn of(set: ConfigSet, query: &mut Query) -> Result<Self, Problem> {
         let cluster = query.text("cluster")?;
         let layers = match (query.text("layers")?, cluster) {
-            (Some(_), Some(_)) => return Err(Problem::invalid("give either \"layers\" or \"cluster\"")),
-            (Some(listed), None) => listed.split(',').map(|env| set.of_env(env)).collect::<Result<Vec<_>, _>>()?,
+            (Some(_), Some(_)) => {
+                return Err(Problem::invalid("give either \"layers\" or \"cluster\""));
+            }
+            (Some(listed), None) => listed
+                .split(',')
+                .map(|env| set.of_env(env))
+                .collect::<Result<Vec<_>, _>>()?,
             (None, cluster) => default_layers(&set, cluster.as_deref())?,
         };
         if layers.len() > LAYERS_MAX {
-            return Err(Problem::invalid(format!("a configuration has at most {LAYERS_MAX} layers")));
+            return Err(Problem::invalid(format!(
+                "a configuration has at most {LAYERS_MAX} layers"
+            )));
         }
         let own = layers.iter().position(|layer| *layer == set);
-        let own = own.ok_or_else(|| Problem::invalid("the environment itself must be one of its layers"))?;
+        let own = own
+            .ok_or_else(|| Problem::invalid("the environment itself must be one of its layers"))?;
         if (1..layers.len()).any(|at| layers[..at].contains(&layers[at])) {
             return Err(Problem::invalid("a layer is listed twice"));
         }
         let label = query.text("label")?;
-        let version = query.text("version")?.map(|text| parse_version(&text)).transpose()?;
+        let version = query
+            .text("version")?
+            .map(|text| parse_version(&text))
+            .transpose()?;
         if label.is_some() && version.is_some() {
             return Err(Problem::invalid("give either \"label\" or \"version\""));
         }
         let label = label.unwrap_or_else(|| LIVE.to_owned());
         check_name("a label", &label)?;
-        Ok(Self { layers, own, label, version, client: Client::of(query)? })
+        Ok(Self {
+            layers,
+            own,
+            label,
+            version,
+            client: Client::of(query)?,
+        })
     }
 
     /// The set itself.
@@ -103,13 +121,20 @@ impl Selection {
 
     /// The parts of each layer that decide its release.
     fn pointers(&self) -> [String; 3] {
-        [format!("labels/{}", self.label), format!("labels/{LIVE}"), "rollout".to_owned()]
+        [
+            format!("labels/{}", self.label),
+            format!("labels/{LIVE}"),
+            "rollout".to_owned(),
+        ]
     }
 
     /// The keys within [`Selection::range_of`] that affect this configuration.
     pub(crate) fn pointer_keys(&self) -> BTreeSet<Bytes> {
         let parts = self.pointers();
-        self.layers.iter().flat_map(|set| parts.each_ref().map(|part| set.key(part))).collect()
+        self.layers
+            .iter()
+            .flat_map(|set| parts.each_ref().map(|part| set.key(part)))
+            .collect()
     }
 }
 
@@ -128,28 +153,40 @@ fn default_layers(set: &ConfigSet, cluster: Option<&str>) -> Result<Vec<ConfigSe
 impl Client {
     /// Reads parameters `client` and `client_labels`.
     pub(crate) fn of(query: &mut Query) -> Result<Option<Self>, Problem> {
-        let labels = query.text("client_labels")?.map(|text| parse_labels(&text)).transpose()?;
+        let labels = query
+            .text("client_labels")?
+            .map(|text| parse_labels(&text))
+            .transpose()?;
         let Some(name) = query.text("client")? else {
             return match labels {
                 None => Ok(None),
-                Some(_) => Err(Problem::invalid("client_labels has no meaning without client")),
+                Some(_) => Err(Problem::invalid(
+                    "client_labels has no meaning without client",
+                )),
             };
         };
         check_client(&name)?;
-        Ok(Some(Self { name, labels: labels.unwrap_or_default() }))
+        Ok(Some(Self {
+            name,
+            labels: labels.unwrap_or_default(),
+        }))
     }
 
     /// Whether one of these steps selects this client.
     pub(crate) fn is_selected(&self, set: &ConfigSet, steps: &[Step]) -> bool {
         let position = position_of(set, &self.name);
-        steps.iter().any(|step| self.is_within(&step.scope, position))
+        steps
+            .iter()
+            .any(|step| self.is_within(&step.scope, position))
     }
 
     /// Whether a step with this scope selects this client, whose position is `position`.
     pub(crate) fn is_within(&self, scope: &Scope, position: u64) -> bool {
         match scope {
             Scope::Percent(percent) => position < u64::from(*percent) * 100,
-            Scope::Selector(wanted) => wanted.iter().all(|(name, value)| self.labels.get(name) == Some(value)),
+            Scope::Selector(wanted) => wanted
+                .iter()
+                .all(|(name, value)| self.labels.get(name) == Some(value)),
         }
     }
 }
@@ -158,7 +195,9 @@ impl Client {
 pub(crate) fn parse_labels(text: &str) -> Result<BTreeMap<String, String>, Problem> {
     let mut labels = BTreeMap::new();
     for pair in text.split(',').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once(':').ok_or_else(|| Problem::invalid("labels are name:value,name:value"))?;
+        let (name, value) = pair
+            .split_once(':')
+            .ok_or_else(|| Problem::invalid("labels are name:value,name:value"))?;
         labels.insert(name.to_owned(), value.to_owned());
     }
     check_labels(&labels)?;
@@ -168,7 +207,9 @@ pub(crate) fn parse_labels(text: &str) -> Result<BTreeMap<String, String>, Probl
 /// Checks the labels of a client.
 pub(crate) fn check_labels(labels: &BTreeMap<String, String>) -> Result<(), Problem> {
     let is_text = |text: &str| text.len() <= LABEL_BYTES_MAX && !text.chars().any(char::is_control);
-    let all_fit = labels.iter().all(|(name, value)| !name.is_empty() && is_text(name) && is_text(value));
+    let all_fit = labels
+        .iter()
+        .all(|(name, value)| !name.is_empty() && is_text(name) && is_text(value));
     if all_fit && labels.len() <= LABELS_MAX {
         return Ok(());
     }
@@ -177,14 +218,23 @@ pub(crate) fn check_labels(labels: &BTreeMap<String, String>) -> Result<(), Prob
     )))
 }
 
-/// The client's position among ten thousand. It is the same for every release of a set, so a larger percentage includes
-/// all clients of a smaller one. It differs between sets, so that the first clients are not always the same.
+/// The client's position among ten thousand. It is the same for every release of a set, so a larger
+/// percentage includes all clients of a smaller one. It differs between sets, so that the first
+/// clients are not always the same.
 pub(crate) fn position_of(set: &ConfigSet, client: &str) -> u64 {
-    let digest = Sha256::new().chain_update(set.prefix()).chain_update(client).finalize();
-    digest.iter().take(8).fold(0_u64, |number, byte| number << 8 | u64::from(*byte)) % 10_000
+    let digest = Sha256::new()
+        .chain_update(set.prefix())
+        .chain_update(client)
+        .finalize();
+    digest
+        .iter()
+        .take(8)
+        .fold(0_u64, |number, byte| number << 8 | u64::from(*byte))
+        % 10_000
 }
 
-/// The releases to which the labels and the rollout of each layer lead one client. A change has only some of them.
+/// The releases to which the labels and the rollout of each layer lead one client. A change has
+/// only some of them.
 ///
 /// A rollout can be large, and a stream keeps its pointers for long. So they have only numbers.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -222,7 +272,12 @@ impl Pointers {
                 seen = revision;
             }
             for (part, kvs) in parts.iter().zip(found) {
-                pointers.set(selection, place, part, kvs.first().map(|kv: &KeyValue| kv.value.as_ref()));
+                pointers.set(
+                    selection,
+                    place,
+                    part,
+                    kvs.first().map(|kv: &KeyValue| kv.value.as_ref()),
+                );
             }
         }
         Ok((seen, pointers))
@@ -231,7 +286,12 @@ impl Pointers {
     /// Applies an event.
     pub(crate) fn follow(&mut self, selection: &Selection, event: &Event) {
         if let Some((place, part)) = selection.place(&event.kv.key) {
-            self.set(selection, place, part, (event.kind == EventKind::Put).then_some(&*event.kv.value));
+            self.set(
+                selection,
+                place,
+                part,
+                (event.kind == EventKind::Put).then_some(&*event.kv.value),
+            );
         }
     }
 
@@ -260,13 +320,25 @@ impl Pointers {
             Some(LIVE) => set(Pointer::Live, value.and_then(number)),
             None if part == "rollout" => {
                 let value = value.filter(|value| value.len() <= ACTIVE_ROLLOUT_BYTES_MAX);
-                let rollout = selection.client.as_ref().zip(value).and_then(|(client, value)| {
-                    let rollout = Rollout::parse(value)?;
-                    client.is_selected(&selection.layers[place], rollout.steps_begun()).then_some(rollout)
-                });
+                let rollout = selection
+                    .client
+                    .as_ref()
+                    .zip(value)
+                    .and_then(|(client, value)| {
+                        let rollout = Rollout::parse(value)?;
+                        client
+                            .is_selected(&selection.layers[place], rollout.steps_begun())
+                            .then_some(rollout)
+                    });
                 let to = |label: &str| rollout.as_ref().filter(|rollout| rollout.label == label);
-                set(Pointer::RolloutToLabel, to(&selection.label).map(|rollout| rollout.version));
-                set(Pointer::RolloutToLive, to(LIVE).map(|rollout| rollout.version));
+                set(
+                    Pointer::RolloutToLabel,
+                    to(&selection.label).map(|rollout| rollout.version),
+                );
+                set(
+                    Pointer::RolloutToLive,
+                    to(LIVE).map(|rollout| rollout.version),
+                );
             }
             Some(_) | None => {}
         }

@@ -1,11 +1,12 @@
-//! Configuration over REST: drafts, releases, labels and rollouts for operators; reads, streams and reports for
-//! clients.
+//! Configuration over REST: drafts, releases, labels and rollouts for operators; reads, streams and
+//! reports for clients.
 //!
-//! Operators edit the draft of a set, and publish numbered releases. Clients read releases through labels.
-//! `recipes::config` decides each command. This module checks requests, composes commands and renders answers.
+//! Operators edit the draft of a set, and publish numbered releases. Clients read releases through
+//! labels. `recipes::config` decides each command. This module checks requests, composes commands
+//! and renders answers.
 //!
-//! Secrets are encrypted before they are proposed. They are decrypted only for an answer that asks for them
-//! (`secret.rs`).
+//! Secrets are encrypted before they are proposed. They are decrypted only for an answer that asks
+//! for them (`secret.rs`).
 
 pub(crate) mod changes;
 pub(crate) mod clients;

@@ -1,7 +1,8 @@
-//! The schema of a set, in JSON Schema 2020-12. It is edited with the draft. Each release must satisfy it, and keeps a
-//! copy.
+//! The schema of a set, in JSON Schema 2020-12. It is edited with the draft. Each release must
+//! satisfy it, and keeps a copy.
 //!
-//! The crate `schema` validates one object with a member for each item: a JSON item as its value, a text as a string.
+//! The crate `schema` validates one object with a member for each item: a JSON item as its value, a
+//! text as a string.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -40,7 +41,10 @@ impl From<Refusal> for Problem {
     fn from(Refusal { reason, violations }: Refusal) -> Self {
         let shown = |schema::Violation { pointer, detail }| Violation { pointer, detail };
         let errors = (!violations.is_empty()).then(|| violations.into_iter().map(shown).collect());
-        Self::new(Kind::SchemaViolation, reason).with(Facts { errors, ..Facts::default() })
+        Self::new(Kind::SchemaViolation, reason).with(Facts {
+            errors,
+            ..Facts::default()
+        })
     }
 }
 
@@ -55,10 +59,15 @@ pub(crate) async fn check(
     let job = move || {
         let schema = read_limited(&text)?;
         let checked = match (program, items) {
-            (Some(program), items) => schema::in_child(&program, &schema, items.as_ref()).map_err(|error| {
-                tracing::warn!(%error, "cannot check a JSON schema in a child process");
-                Problem::new(Kind::Internal, "the member cannot check the schema; see its log")
-            })?,
+            (Some(program), items) => {
+                schema::in_child(&program, &schema, items.as_ref()).map_err(|error| {
+                    tracing::warn!(%error, "cannot check a JSON schema in a child process");
+                    Problem::new(
+                        Kind::Internal,
+                        "the member cannot check the schema; see its log",
+                    )
+                })?
+            }
             (None, Some(items)) => schema::validate(&schema, &items.into()),
             (None, None) => schema::check(&schema),
         };
@@ -70,7 +79,10 @@ pub(crate) async fn check(
 /// Parses a schema that will be compiled. An import or another program can bring one of any size.
 fn read_limited(text: &[u8]) -> Result<Value, Problem> {
     if text.len() > SCHEMA_BYTES_MAX {
-        return Err(Problem::new(Kind::ValueTooLarge, format!("a schema may have at most {SCHEMA_BYTES_MAX} bytes")));
+        return Err(Problem::new(
+            Kind::ValueTooLarge,
+            format!("a schema may have at most {SCHEMA_BYTES_MAX} bytes"),
+        ));
     }
     read(text)
 }
@@ -78,7 +90,11 @@ fn read_limited(text: &[u8]) -> Result<Value, Problem> {
 /// Parses a stored schema. It was checked when it was put.
 pub(crate) fn read(bytes: &[u8]) -> Result<Value, Problem> {
     serde_json::from_slice(bytes).map_err(|error| {
-        let facts = Facts { line: Some(error.line()), column: Some(error.column()), ..Facts::default() };
+        let facts = Facts {
+            line: Some(error.line()),
+            column: Some(error.column()),
+            ..Facts::default()
+        };
         Problem::invalid(format!("the schema is not JSON: {error}")).with(facts)
     })
 }
@@ -105,7 +121,10 @@ pub(crate) async fn show(
     SetPath(set): SetPath,
     mut query: Query,
 ) -> Result<Response, Problem> {
-    let version = query.text("version")?.map(|text| parse_version(&text)).transpose()?;
+    let version = query
+        .text("version")?
+        .map(|text| parse_version(&text))
+        .transpose()?;
     query.finish()?;
     let missing = || Problem::new(Kind::ConfigNotFound, "there is no schema");
     if let Some(version) = version {
@@ -114,15 +133,25 @@ pub(crate) async fn show(
         return Ok(([(CONTENT_TYPE, SCHEMA_JSON)], schema).into_response());
     }
     let read = RangeRequest::new(KeyRange::Single(set.key("schema")));
-    let read = rest.handle.range(&caller, read).await.map_err(Problem::of_read)?;
+    let read = rest
+        .handle
+        .range(&caller, read)
+        .await
+        .map_err(Problem::of_read)?;
     let kv = read.kvs.into_iter().next().ok_or_else(missing)?;
-    let headers = [(CONTENT_TYPE, HeaderValue::from_static(SCHEMA_JSON)), (ETAG, etag(kv.mod_revision))];
+    let headers = [
+        (CONTENT_TYPE, HeaderValue::from_static(SCHEMA_JSON)),
+        (ETAG, etag(kv.mod_revision)),
+    ];
     let mut response = (headers, Body::from(kv.value)).into_response();
-    response.headers_mut().insert(REVISION, read.revision.get().into());
+    response
+        .headers_mut()
+        .insert(REVISION, read.revision.get().into());
     Ok(response)
 }
 
-/// Puts the schema of the draft, in JSON Schema 2020-12. The next release must satisfy it, and keeps a copy.
+/// Puts the schema of the draft, in JSON Schema 2020-12. The next release must satisfy it, and
+/// keeps a copy.
 #[utoipa::path(
     put,
     path = "/configs/{app}/{env}/schema",
@@ -148,10 +177,13 @@ pub(crate) async fn put(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    // Checking a schema takes time from other clients of the namespace. So the permission is checked first.
+    // Checking a schema takes time from other clients of the namespace. So the permission is
+    // checked first.
     let own = KeyRange::Single(set.key("schema"));
     let auth = rest.handle.auth();
-    auth.with_catch_up(&caller, || auth.permit_some(&caller, Right::Edit, &own)).await.map_err(Problem::of_write)?;
+    auth.with_catch_up(&caller, || auth.permit_some(&caller, Right::Edit, &own))
+        .await
+        .map_err(Problem::of_write)?;
     let schema = body::read(body, SCHEMA_BYTES_MAX, Kind::ValueTooLarge).await?;
     check(&rest, &set.namespace, schema.clone(), None).await?;
     write(&rest, &caller, &set, &headers, Some(schema)).await
@@ -189,8 +221,16 @@ async fn write(
     value: Option<Bytes>,
 ) -> Result<Response, Problem> {
     let conditions = conditions_on(headers, "schema")?;
-    let writes = vec![Write { key: "schema".into(), value }];
-    let edit = EditDraft { set: set.prefix(), writes, conditions, draft: None };
+    let writes = vec![Write {
+        key: "schema".into(),
+        value,
+    }];
+    let edit = EditDraft {
+        set: set.prefix(),
+        writes,
+        conditions,
+        draft: None,
+    };
     let (revision, _) = edit_draft(rest, caller, edit).await?;
     Ok(no_content(revision))
 }
@@ -202,12 +242,18 @@ mod tests {
     #[test]
     fn a_large_schema_is_not_compiled() {
         let large = serde_json::json!({"title": "a".repeat(SCHEMA_BYTES_MAX)}).to_string();
-        assert_eq!(read_limited(large.as_bytes()).unwrap_err().kind(), Kind::ValueTooLarge);
+        assert_eq!(
+            read_limited(large.as_bytes()).unwrap_err().kind(),
+            Kind::ValueTooLarge
+        );
     }
 
     #[test]
     fn an_invalid_schema_is_refused() {
-        for (bytes, kind) in [(&b"{"[..], Kind::InvalidRequest), (b"7", Kind::SchemaViolation)] {
+        for (bytes, kind) in [
+            (&b"{"[..], Kind::InvalidRequest),
+            (b"7", Kind::SchemaViolation),
+        ] {
             let checked = read_limited(bytes).and_then(|read| Ok(schema::check(&read)?));
             assert_eq!(checked.unwrap_err().kind(), kind);
         }

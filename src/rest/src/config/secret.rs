@@ -1,5 +1,5 @@
-//! Secrets: items whose values are encrypted wherever they are stored. Each has a key of its own, which is encrypted
-//! too.
+//! Secrets: items whose values are encrypted wherever they are stored. Each has a key of its own,
+//! which is encrypted too.
 //!
 //! ```text
 //! sealed   = "quorate-secret-1:" base64( nonce:12 wrapped_key:48 nonce:12 ciphertext+tag )
@@ -7,9 +7,10 @@
 //! cipher   = AES-256-GCM(random key of the item, value)            both bound to the item: "<set prefix>items/<key>"
 //! ```
 //!
-//! The prefix marks a value as encrypted, so copies in releases, exports and backups remain secrets. The value is bound
-//! to its item: it cannot be decrypted under another name. Only members that were started with the key can encrypt and
-//! decrypt, and all members need the same key. Decrypted values go only into answers that ask for them.
+//! The prefix marks a value as encrypted, so copies in releases, exports and backups remain
+//! secrets. The value is bound to its item: it cannot be decrypted under another name. Only members
+//! that were started with the key can encrypt and decrypt, and all members need the same key.
+//! Decrypted values go only into answers that ask for them.
 
 use std::sync::Arc;
 
@@ -62,30 +63,43 @@ impl Vault {
         let mut sealed = encrypt(key_of_file, &bound, &data_key)?;
         sealed.extend(encrypt(&cipher(&data_key), &bound, &item.value)?);
         let value = [MARK, STANDARD.encode(sealed).as_bytes()].concat().into();
-        Ok(Item { value, content_type: item.content_type })
+        Ok(Item {
+            value,
+            content_type: item.content_type,
+        })
     }
 
     /// Decrypts an item. Other items remain as they are.
     pub(crate) fn open(&self, set: &ConfigSet, key: &str, item: &Item) -> Result<Item, Problem> {
-        let Some(encoded) = item.value.strip_prefix(MARK) else { return Ok(item.clone()) };
+        let Some(encoded) = item.value.strip_prefix(MARK) else {
+            return Ok(item.clone());
+        };
         let key_of_file = self.key()?;
         let bound = bound_to(set, key);
         let opened = || {
             let sealed = STANDARD.decode(encoded).ok()?;
-            let (wrapped, cipher_text) = sealed.split_at_checked(NONCE_LEN + KEY_BYTES + TAG_BYTES)?;
-            let data_key: [u8; KEY_BYTES] = decrypt(key_of_file, &bound, wrapped)?.try_into().ok()?;
+            let (wrapped, cipher_text) =
+                sealed.split_at_checked(NONCE_LEN + KEY_BYTES + TAG_BYTES)?;
+            let data_key: [u8; KEY_BYTES] =
+                decrypt(key_of_file, &bound, wrapped)?.try_into().ok()?;
             decrypt(&cipher(&data_key), &bound, cipher_text)
         };
         let value = opened().ok_or_else(|| {
             let detail = format!("{key} was sealed with another key, or for another item");
             Problem::new(Kind::SecretUnreadable, detail)
         })?;
-        Ok(Item { value: value.into(), content_type: item.content_type.clone() })
+        Ok(Item {
+            value: value.into(),
+            content_type: item.content_type.clone(),
+        })
     }
 
     fn key(&self) -> Result<&LessSafeKey, Problem> {
         self.0.as_deref().ok_or_else(|| {
-            Problem::new(Kind::SecretUnreadable, "the member was started without --config-secret-key-file")
+            Problem::new(
+                Kind::SecretUnreadable,
+                "the member was started without --config-secret-key-file",
+            )
         })
     }
 }
@@ -96,7 +110,9 @@ fn bound_to(set: &ConfigSet, key: &str) -> Bytes {
 }
 
 fn cipher(key: &[u8; KEY_BYTES]) -> LessSafeKey {
-    LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).expect("the key has the length that the cipher takes"))
+    LessSafeKey::new(
+        UnboundKey::new(&AES_256_GCM, key).expect("the key has the length that the cipher takes"),
+    )
 }
 
 fn random<const N: usize>() -> Result<[u8; N], Problem> {
@@ -111,8 +127,12 @@ fn encrypt(key: &LessSafeKey, bound: &[u8], text: &[u8]) -> Result<Vec<u8>, Prob
     let nonce = random::<NONCE_LEN>()?;
     let mut sealed = text.to_vec();
     let failure = |_| Problem::new(Kind::ValueTooLarge, "the value is too large to be sealed");
-    key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(bound), &mut sealed)
-        .map_err(failure)?;
+    key.seal_in_place_append_tag(
+        Nonce::assume_unique_for_key(nonce),
+        Aad::from(bound),
+        &mut sealed,
+    )
+    .map_err(failure)?;
     Ok([&nonce[..], &sealed].concat())
 }
 
@@ -120,7 +140,9 @@ fn decrypt(key: &LessSafeKey, bound: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
     let (nonce, cipher_text) = sealed.split_at_checked(NONCE_LEN)?;
     let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
     let mut buffer = cipher_text.to_vec();
-    let text = key.open_in_place(nonce, Aad::from(bound), &mut buffer).ok()?;
+    let text = key
+        .open_in_place(nonce, Aad::from(bound), &mut buffer)
+        .ok()?;
     Some(text.to_vec())
 }
 
@@ -139,31 +161,63 @@ mod tests {
 
     #[test]
     fn a_secret_is_bound_to_its_key_and_item() {
-        let item = Item { value: "hunter2".into(), content_type: Some("text/plain".to_owned()) };
-        let sealed = vault(1).seal(&set("prod"), "db.password", item.clone()).unwrap();
-        assert!(is_sealed(&sealed.value) && !sealed.value.windows(7).any(|window| window == b"hunter2"));
-        assert_ne!(vault(1).seal(&set("prod"), "db.password", item.clone()).unwrap().value, sealed.value);
-        assert_eq!(vault(1).open(&set("prod"), "db.password", &sealed).unwrap(), item);
+        let item = Item {
+            value: "hunter2".into(),
+            content_type: Some("text/plain".to_owned()),
+        };
+        let sealed = vault(1)
+            .seal(&set("prod"), "db.password", item.clone())
+            .unwrap();
+        assert!(
+            is_sealed(&sealed.value) && !sealed.value.windows(7).any(|window| window == b"hunter2")
+        );
+        assert_ne!(
+            vault(1)
+                .seal(&set("prod"), "db.password", item.clone())
+                .unwrap()
+                .value,
+            sealed.value
+        );
+        assert_eq!(
+            vault(1).open(&set("prod"), "db.password", &sealed).unwrap(),
+            item
+        );
         assert_eq!(
             vault(1).open(&set("prod"), "db.password", &item).unwrap(),
             item,
             "an item that is not a secret remains as it is"
         );
-        let kind = |vault: Vault, set: ConfigSet, key| vault.open(&set, key, &sealed).unwrap_err().kind();
-        assert_eq!(kind(vault(2), set("prod"), "db.password"), Kind::SecretUnreadable);
-        assert_eq!(kind(vault(1), set("test"), "db.password"), Kind::SecretUnreadable);
+        let kind =
+            |vault: Vault, set: ConfigSet, key| vault.open(&set, key, &sealed).unwrap_err().kind();
+        assert_eq!(
+            kind(vault(2), set("prod"), "db.password"),
+            Kind::SecretUnreadable
+        );
+        assert_eq!(
+            kind(vault(1), set("test"), "db.password"),
+            Kind::SecretUnreadable
+        );
         assert_eq!(kind(vault(1), set("prod"), "other"), Kind::SecretUnreadable);
-        assert_eq!(kind(Vault::new(None), set("prod"), "db.password"), Kind::SecretUnreadable);
+        assert_eq!(
+            kind(Vault::new(None), set("prod"), "db.password"),
+            Kind::SecretUnreadable
+        );
         let mut bent = sealed.value.to_vec();
         *bent.last_mut().unwrap() = b'A';
         for value in [bent, sealed.value[..40].to_vec(), MARK.to_vec()] {
-            let bent = Item { value: value.into(), content_type: None };
+            let bent = Item {
+                value: value.into(),
+                content_type: None,
+            };
             assert!(vault(1).open(&set("prod"), "db.password", &bent).is_err());
         }
     }
 
     #[test]
     fn nothing_shows_a_key() {
-        assert_eq!(format!("{:?} {:?}", vault(7), SecretKey::new([7; 32])), "Vault(true) SecretKey(..)");
+        assert_eq!(
+            format!("{:?} {:?}", vault(7), SecretKey::new([7; 32])),
+            "Vault(true) SecretKey(..)"
+        );
     }
 }

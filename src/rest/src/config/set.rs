@@ -1,4 +1,5 @@
-//! Configuration sets: their names, keys and URLs, and the extractors for paths that name a part of a set.
+//! Configuration sets: their names, keys and URLs, and the extractors for paths that name a part of
+//! a set.
 //!
 //! ```text
 //! /<namespace>/config/<app>/<env>/…        see `recipes::config` for the rest
@@ -39,7 +40,11 @@ impl ConfigSet {
         check_namespace(&namespace)?;
         check_name("an application", app)?;
         check_name("an environment", env)?;
-        Ok(Self { namespace, app: app.to_owned(), env: env.to_owned() })
+        Ok(Self {
+            namespace,
+            app: app.to_owned(),
+            env: env.to_owned(),
+        })
     }
 
     /// The set of another environment of the application.
@@ -64,12 +69,20 @@ impl ConfigSet {
 
     /// Its URL path.
     pub(crate) fn url(&self) -> String {
-        format!("{}/configs/{}/{}", url::of_namespace(&self.namespace), self.app, self.env)
+        format!(
+            "{}/configs/{}/{}",
+            url::of_namespace(&self.namespace),
+            self.app,
+            self.env
+        )
     }
 
     /// The URL path of an item in its draft.
     pub(crate) fn item_url(&self, key: &str) -> String {
-        let parts: Vec<String> = key.split('/').map(|part| escape_in_path(part).to_string()).collect();
+        let parts: Vec<String> = key
+            .split('/')
+            .map(|part| escape_in_path(part).to_string())
+            .collect();
         format!("{}/draft/{}", self.url(), parts.join("/"))
     }
 }
@@ -94,11 +107,14 @@ pub(crate) fn parts_of(rest: &str) -> Option<(&str, &str, &str)> {
     Some((app, env, part))
 }
 
-/// Checks the name of an application, an environment or a label: letters, digits, `.`, `_` and `-`, beginning with a
-/// letter or digit.
+/// Checks the name of an application, an environment or a label: letters, digits, `.`, `_` and `-`,
+/// beginning with a letter or digit.
 pub(crate) fn check_name(what: &str, name: &str) -> Result<(), Problem> {
     let is_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    let starts_well = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
+    let starts_well = name
+        .bytes()
+        .next()
+        .is_some_and(|byte| byte.is_ascii_alphanumeric());
     if starts_well && name.len() <= NAME_BYTES_MAX && name.bytes().all(is_word) {
         return Ok(());
     }
@@ -109,7 +125,9 @@ pub(crate) fn check_name(what: &str, name: &str) -> Result<(), Problem> {
 
 /// Checks the key of an item: parts between slashes, none of them empty, `.` or `..`.
 pub(crate) fn check_item(key: &str) -> Result<(), Problem> {
-    let parts_fit = key.split('/').all(|part| !part.is_empty() && part != "." && part != "..");
+    let parts_fit = key
+        .split('/')
+        .all(|part| !part.is_empty() && part != "." && part != "..");
     if parts_fit && key.len() <= KEY_BYTES_MAX && !key.chars().any(char::is_control) {
         return Ok(());
     }
@@ -134,7 +152,8 @@ pub(crate) struct SetParams {
 /// Path of a set: `…/configs/{app}/{env}`.
 pub(crate) struct SetPath(pub(crate) ConfigSet);
 
-/// Path of an item or a flag: `…/configs/{app}/{env}/draft/{key}`. The key is the rest of the path, slashes included.
+/// Path of an item or a flag: `…/configs/{app}/{env}/draft/{key}`. The key is the rest of the path,
+/// slashes included.
 pub(crate) struct ItemPath {
     pub(crate) set: ConfigSet,
     pub(crate) key: String,
@@ -174,7 +193,11 @@ pub(crate) fn parse_version(text: &str) -> Result<u64, Problem> {
 /// Checks the name of a client.
 pub(crate) fn check_client(client: &str) -> Result<(), Problem> {
     check_item(client)?;
-    if client.contains('/') { Err(Problem::invalid("a client's name holds no slash")) } else { Ok(()) }
+    if client.contains('/') {
+        Err(Problem::invalid("a client's name holds no slash"))
+    } else {
+        Ok(())
+    }
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for SetPath {
@@ -192,7 +215,10 @@ impl<S: Send + Sync> FromRequestParts<S> for ItemPath {
         let params = Params::of(parts, state).await?;
         let key = params.part("key");
         check_item(key)?;
-        Ok(Self { set: set_of(&params)?, key: key.to_owned() })
+        Ok(Self {
+            set: set_of(&params)?,
+            key: key.to_owned(),
+        })
     }
 }
 
@@ -201,7 +227,10 @@ impl<S: Send + Sync> FromRequestParts<S> for ReleasePath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let params = Params::of(parts, state).await?;
-        Ok(Self { set: set_of(&params)?, version: parse_version(params.part("version"))? })
+        Ok(Self {
+            set: set_of(&params)?,
+            version: parse_version(params.part("version"))?,
+        })
     }
 }
 
@@ -212,7 +241,10 @@ impl<S: Send + Sync> FromRequestParts<S> for LabelPath {
         let params = Params::of(parts, state).await?;
         let label = params.part("label");
         check_name("a label", label)?;
-        Ok(Self { set: set_of(&params)?, label: label.to_owned() })
+        Ok(Self {
+            set: set_of(&params)?,
+            label: label.to_owned(),
+        })
     }
 }
 
@@ -223,7 +255,10 @@ impl<S: Send + Sync> FromRequestParts<S> for ClientPath {
         let params = Params::of(parts, state).await?;
         let client = params.part("client");
         check_client(client)?;
-        Ok(Self { set: set_of(&params)?, client: client.to_owned() })
+        Ok(Self {
+            set: set_of(&params)?,
+            client: client.to_owned(),
+        })
     }
 }
 
@@ -241,18 +276,36 @@ mod tests {
         assert_eq!(set.prefix(), "/default/config/shop/prod/");
         assert_eq!(set.key("items/a"), "/default/config/shop/prod/items/a");
         assert_eq!(set.url(), "/v1/configs/shop/prod");
-        assert_eq!(set.item_url("pool/max size"), "/v1/configs/shop/prod/draft/pool/max%20size");
-        assert_eq!(parts_of("shop/prod/items/a/b"), Some(("shop", "prod", "items/a/b")));
+        assert_eq!(
+            set.item_url("pool/max size"),
+            "/v1/configs/shop/prod/draft/pool/max%20size"
+        );
+        assert_eq!(
+            parts_of("shop/prod/items/a/b"),
+            Some(("shop", "prod", "items/a/b"))
+        );
         assert_eq!(parts_of("shop/prod"), None);
     }
 
     #[test]
     fn names_are_bounded() {
         for name in ["", "-a", "a/b", "ü", "a b", &"x".repeat(64)] {
-            assert!(set(name, "prod").is_err() && set("shop", name).is_err(), "{name:?}");
+            assert!(
+                set(name, "prod").is_err() && set("shop", name).is_err(),
+                "{name:?}"
+            );
         }
         assert!(ConfigSet::parse(Namespace::parse("-").unwrap(), "shop", "prod").is_err());
-        for key in ["", "/", "a//b", "a/", "a/../b", ".", "a\nb", &"x".repeat(513)] {
+        for key in [
+            "",
+            "/",
+            "a//b",
+            "a/",
+            "a/../b",
+            ".",
+            "a\nb",
+            &"x".repeat(513),
+        ] {
             assert!(check_item(key).is_err(), "{key:?}");
         }
         assert!(check_item("pool.size").is_ok() && check_item("größe/a b").is_ok());

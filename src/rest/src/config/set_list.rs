@@ -1,4 +1,5 @@
-//! The list of a namespace's sets, each with its live release, its newest release and its newest rollout.
+//! The list of a namespace's sets, each with its live release, its newest release and its newest
+//! rollout.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -61,8 +62,8 @@ pub(crate) struct ListedConfig {
     pub(crate) clients: i64,
     /// Number of flags in the live release.
     pub(crate) flags: usize,
-    /// Number of items that a release of the draft would change for clients now. Absent if the draft cannot be
-    /// published.
+    /// Number of items that a release of the draft would change for clients now. Absent if the
+    /// draft cannot be published.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) draft_changes: Option<usize>,
     /// The newest rollout, without `reverted` and `kept`.
@@ -97,12 +98,25 @@ pub(crate) async fn list(
         None => (folder.clone(), Revision::ZERO),
     };
     let all = KeyRange::prefix(folder.clone());
-    let (mut items, mut size, mut is_over) = (Vec::new(), PageSize::default(), false);
+    let mut items = Vec::new();
+    let mut size = PageSize::default();
+    let mut is_over = false;
     for _ in 0..page.limit {
-        let next = next_set(&rest, &caller, &namespace, &all.rest_from(from.clone()), revision).await;
+        let next = next_set(
+            &rest,
+            &caller,
+            &namespace,
+            &all.rest_from(from.clone()),
+            revision,
+        )
+        .await;
         let (seen_at, next) = next.map_err(|error| page.problem(error))?;
         // The first read determines the revision of the page.
-        revision = if revision > Revision::ZERO { revision } else { seen_at };
+        revision = if revision > Revision::ZERO {
+            revision
+        } else {
+            seen_at
+        };
         let Some((set, after)) = next else {
             is_over = true;
             break;
@@ -117,19 +131,58 @@ pub(crate) async fn list(
         // One set can take many milliseconds.
         yield_now().await;
     }
-    let next_page_token = (!is_over).then(|| PageToken { revision, prefix: folder, after: from }.encode());
-    Ok(reply(StatusCode::OK, revision, [], &Listing { items, next_page_token, revision: revision.get() }))
+    let next_page_token = (!is_over).then(|| {
+        PageToken {
+            revision,
+            prefix: folder,
+            after: from,
+        }
+        .encode()
+    });
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [],
+        &Listing {
+            items,
+            next_page_token,
+            revision: revision.get(),
+        },
+    ))
 }
 
 impl ListedConfig {
-    async fn read(rest: &Rest, caller: &Identity, set: ConfigSet, at: Revision) -> Result<Self, Problem> {
-        let keys = [set.key(&format!("labels/{LIVE}")), set.key("latest"), set.key("rollout")].map(KeyRange::Single);
+    async fn read(
+        rest: &Rest,
+        caller: &Identity,
+        set: ConfigSet,
+        at: Revision,
+    ) -> Result<Self, Problem> {
+        let keys = [
+            set.key(&format!("labels/{LIVE}")),
+            set.key("latest"),
+            set.key("rollout"),
+        ]
+        .map(KeyRange::Single);
         let (_, [live, newest, rollout]) = read_together(rest, caller, keys, at).await?;
         let version = live.first().and_then(|kv| number(&kv.value));
         let live = release(rest, caller, &set, version).await?;
-        let newest = release(rest, caller, &set, newest.first().and_then(|kv| number(&kv.value))).await?;
-        let clients = rest.at(caller, at).count(set.key("clients/")).await.map_err(Problem::of_read)?;
-        let SetCounts { flags, draft_changes } = SetCounts::of(rest.at(caller, at), &set, version).await?;
+        let newest = release(
+            rest,
+            caller,
+            &set,
+            newest.first().and_then(|kv| number(&kv.value)),
+        )
+        .await?;
+        let clients = rest
+            .at(caller, at)
+            .count(set.key("clients/"))
+            .await
+            .map_err(Problem::of_read)?;
+        let SetCounts {
+            flags,
+            draft_changes,
+        } = SetCounts::of(rest.at(caller, at), &set, version).await?;
         let rollout = rollout.first().and_then(|kv| Rollout::parse(&kv.value));
         let rollout = rollout.map(|rollout| RolloutDocument {
             reverted: Vec::new(),
@@ -160,15 +213,21 @@ async fn release(
     set: &ConfigSet,
     version: Option<u64>,
 ) -> Result<Option<AboutRelease>, Problem> {
-    let Some(version) = version else { return Ok(None) };
-    Ok(Some(AboutRelease::of(version, &about(rest, caller, set, version).await?)))
+    let Some(version) = version else {
+        return Ok(None);
+    };
+    Ok(Some(AboutRelease::of(
+        version,
+        &about(rest, caller, set, version).await?,
+    )))
 }
 
-/// The set to which the first key of a range belongs, if it does, and the first key that can belong to another set.
+/// The set to which the first key of a range belongs, if it does, and the first key that can belong
+/// to another set.
 type Found = (Option<ConfigSet>, Bytes);
 
-/// Finds the set of the first key of `range` at revision `at`, and returns the store revision. Zero is the newest. The
-/// range is a part of all sets of `namespace`.
+/// Finds the set of the first key of `range` at revision `at`, and returns the store revision. Zero
+/// is the newest. The range is a part of all sets of `namespace`.
 pub(crate) async fn next_set(
     rest: &Rest,
     caller: &Identity,
@@ -177,14 +236,25 @@ pub(crate) async fn next_set(
     at: Revision,
 ) -> Result<(Revision, Option<Found>), node::Error> {
     let serializable = at > Revision::ZERO;
-    let read = RangeRequest { keys_only: true, serializable, ..RangeRequest::new(range.clone()).at(at).with_limit(1) };
+    let read = RangeRequest {
+        keys_only: true,
+        serializable,
+        ..RangeRequest::new(range.clone()).at(at).with_limit(1)
+    };
     let read = rest.handle.range(caller, read).await?;
-    Ok((read.revision, read.kvs.first().map(|kv| set_of_key(namespace, &kv.key))))
+    Ok((
+        read.revision,
+        read.kvs.first().map(|kv| set_of_key(namespace, &kv.key)),
+    ))
 }
 
 fn set_of_key(namespace: &Namespace, key: &Bytes) -> Found {
-    let rest = std::str::from_utf8(key).ok().and_then(|key| key.strip_prefix(&all_sets(namespace)));
-    let Some((app, env, part)) = rest.and_then(parts_of) else { return (None, [&key[..], b"\0"].concat().into()) };
+    let rest = std::str::from_utf8(key)
+        .ok()
+        .and_then(|key| key.strip_prefix(&all_sets(namespace)));
+    let Some((app, env, part)) = rest.and_then(parts_of) else {
+        return (None, [&key[..], b"\0"].concat().into());
+    };
     // `0` is the character after the slash, so it sorts behind all keys of the set.
     let after = [&key[..key.len() - part.len() - 1], b"0"].concat().into();
     (ConfigSet::parse(namespace.clone(), app, env).ok(), after)
@@ -197,8 +267,12 @@ mod tests {
     #[test]
     fn a_set_is_found_once_and_the_next_begins_behind_its_keys() {
         let found = |key: &'static str| {
-            let (set, after) = set_of_key(&Namespace::default(), &Bytes::from_static(key.as_bytes()));
-            (set.map(|set| set.url()), String::from_utf8(after.into()).unwrap())
+            let (set, after) =
+                set_of_key(&Namespace::default(), &Bytes::from_static(key.as_bytes()));
+            (
+                set.map(|set| set.url()),
+                String::from_utf8(after.into()).unwrap(),
+            )
         };
         let url = |env: &str| Some(format!("/v1/configs/shop/{env}"));
         assert_eq!(
@@ -209,7 +283,13 @@ mod tests {
             found("/default/config/shop/prod.eu/x"),
             (url("prod.eu"), "/default/config/shop/prod.eu0".to_owned())
         );
-        assert_eq!(found("/default/config/a b/c/d"), (None, "/default/config/a b/c0".to_owned()));
-        assert_eq!(found("/default/config/shop/prod"), (None, "/default/config/shop/prod\0".to_owned()));
+        assert_eq!(
+            found("/default/config/a b/c/d"),
+            (None, "/default/config/a b/c0".to_owned())
+        );
+        assert_eq!(
+            found("/default/config/shop/prod"),
+            (None, "/default/config/shop/prod\0".to_owned())
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! Large values that many streams and requests need at the same time, such as releases and events.
 //!
-//! They share one copy. Its memory counts for the tenant that made it, until the last of them drops it. So each key has to name the tenant.
-//! Otherwise, a reader could keep values that count for another tenant.
+//! They share one copy. Its memory counts for the tenant that made it, until the last of them drops
+//! it. So each key has to name the tenant. Otherwise, a reader could keep values that count for
+//! another tenant.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -70,7 +71,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_value_is_made_once_and_counts_until_its_last_holder_drops_it() {
-        let (values, budget) = (SharedValues::default(), MemoryBudget::new(0));
+        let values = SharedValues::default();
+        let budget = MemoryBudget::new(0);
         let get = |value: u8| {
             let mut memory = budget.reservation();
             values.get_or_make("a", async move {
@@ -80,7 +82,9 @@ mod tests {
             })
         };
         let (first, second) = join(get(1), get(2)).await;
-        let (first, second, later) = (first.unwrap(), second.unwrap(), get(3).await.unwrap());
+        let first = first.unwrap();
+        let second = second.unwrap();
+        let later = get(3).await.unwrap();
         assert_eq!((*first, *second, *later), (1, 1, 1));
         assert!(first.is_findable() && !Shared::alone((1, budget.reservation())).is_findable());
         drop((first, second));

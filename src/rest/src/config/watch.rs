@@ -1,10 +1,15 @@
-//! The event stream of a configuration: a snapshot, and then one event for each revision that changes it.
+//! The event stream of a configuration: a snapshot, and then one event for each revision that
+//! changes it.
 //!
-//! - Each event has the difference to the event before. A client that applies them in order has the configuration.
-//! - A cursor names a revision. The stream reads the configuration at that revision from the store, and sends what has
-//!   changed since. If the store no longer has that revision, a `reset` sends the whole configuration.
-//! - A slow client does not hold up the stream. Changes that pile up become one event, marked `coalesced`.
-//! - Unsent events count for the user, as the keys that it follows. Above that limit, a stream ends with a problem.
+//! - Each event has the difference to the event before. A client that applies them in order has the
+//!   configuration.
+//! - A cursor names a revision. The stream reads the configuration at that revision from the store,
+//!   and sends what has changed since. If the store no longer has that revision, a `reset` sends
+//!   the whole configuration.
+//! - A slow client does not hold up the stream. Changes that pile up become one event, marked
+//!   `coalesced`.
+//! - Unsent events count for the user, as the keys that it follows. Above that limit, a stream ends
+//!   with a problem.
 
 use axum::Extension;
 use axum::extract::State;
@@ -34,7 +39,8 @@ use crate::state::Rest;
 /// Maximum number of changes in an event.
 const CHANGES_MAX: usize = 500;
 
-/// Number of waiting changes at which they become one event. A client that keeps up has one at a time.
+/// Number of waiting changes at which they become one event. A client that keeps up has one at a
+/// time.
 const PILED_UP_MAX: usize = 8;
 
 /// The whole configuration, sent when a cursor cannot be used.
@@ -103,13 +109,14 @@ pub(crate) enum ItemChange {
     },
 }
 
-/// Follows a configuration: sends a snapshot, and then one event for each release that reaches the client.
+/// Follows a configuration: sends a snapshot, and then one event for each release that reaches the
+/// client.
 ///
-/// Events: `snapshot` (the configuration, if the request has no cursor), `release` (the changes of a revision),
-/// `progress` (nothing changed up to here), `reset` (the cursor cannot be used; has the whole configuration and the
-/// reason), `goaway` (the server stops; connect again). A change of many items comes in several events named `part`
-/// without an id. The event with the id completes them. The id is a cursor: send the last one in `Last-Event-ID` or
-/// `cursor` to resume the stream.
+/// Events: `snapshot` (the configuration, if the request has no cursor), `release` (the changes of
+/// a revision), `progress` (nothing changed up to here), `reset` (the cursor cannot be used; has
+/// the whole configuration and the reason), `goaway` (the server stops; connect again). A change of
+/// many items comes in several events named `part` without an id. The event with the id completes
+/// them. The id is a cursor: send the last one in `Last-Event-ID` or `cursor` to resume the stream.
 #[utoipa::path(
     get,
     path = "/configs/{app}/{env}/events",
@@ -138,15 +145,26 @@ pub(crate) async fn watch(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let selection = Selection::of(set, &mut query)?;
-    let (view, reveals) = (View::of(&mut query)?, reveals_secrets(&mut query)?);
+    let view = View::of(&mut query)?;
+    let reveals = reveals_secrets(&mut query)?;
     let since = StreamStart::of_request(&headers, &mut query)?;
     query.finish()?;
     if view == View::Values {
-        return Err(Problem::invalid("a stream has no view \"values\"; use \"full\", or leave it out"));
+        return Err(Problem::invalid(
+            "a stream has no view \"values\"; use \"full\", or leave it out",
+        ));
     }
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
-    let options = WatchOptions { caller, selection, view, reveals, request_id: request_id.to_string() };
-    let stream = rest.unless_stopping(ConfigStream::open(rest.clone(), options, since)).await??;
+    let options = WatchOptions {
+        caller,
+        selection,
+        view,
+        reveals,
+        request_id: request_id.to_string(),
+    };
+    let stream = rest
+        .unless_stopping(ConfigStream::open(rest.clone(), options, since))
+        .await??;
     Ok(respond(framing, stream))
 }
 
@@ -178,15 +196,16 @@ struct ConfigStream {
     changes: Changes,
     /// The configuration that the client has after the last event.
     sent: Effective,
-    /// The frames of the last event, and the index of the next one to send. They stay until the next step, so that
-    /// slower streams need not render the same event again.
+    /// The frames of the last event, and the index of the next one to send. They stay until the
+    /// next step, so that slower streams need not render the same event again.
     ready: Option<(Shared<Vec<Frame>>, usize)>,
     heartbeat: Heartbeat,
     is_over: bool,
 }
 
 impl WatchOptions {
-    /// Renders the frames of an event about `bytes` of releases, and counts their memory for the user.
+    /// Renders the frames of an event about `bytes` of releases, and counts their memory for the
+    /// user.
     async fn render(
         &self,
         rest: &Rest,
@@ -195,7 +214,9 @@ impl WatchOptions {
     ) -> Result<Counted<Vec<Frame>>, Problem> {
         let namespace = &self.selection.set().namespace;
         let reserve = |bytes| {
-            rest.handle.reserve_followed(&self.caller, namespace.as_str().as_bytes(), bytes).map_err(Problem::of_read)
+            rest.handle
+                .reserve_followed(&self.caller, namespace.as_str().as_bytes(), bytes)
+                .map_err(Problem::of_read)
         };
         let counted = || {
             // A user above the limit is refused before the work.
@@ -211,20 +232,28 @@ impl WatchOptions {
 impl ConfigStream {
     /// Opens the stream. All refusals happen here, while the answer can still have a status.
     async fn open(rest: Rest, options: WatchOptions, since: StreamStart) -> Result<Self, Problem> {
-        rest.handle.confirm_reads().await.map_err(Problem::of_read)?;
+        rest.handle
+            .confirm_reads()
+            .await
+            .map_err(Problem::of_read)?;
         let reset = match since.check(rest.epoch(), rest.handle.revision()) {
             Ok(cursor) => match Self::read_at(&rest, &options, cursor.revision).await {
-                Ok((revision, pointers, sent)) => return Ok(Self::start(rest, options, revision, pointers, sent).await),
-                Err(problem) if problem.kind() == Kind::RevisionCompacted => {
-                    Some(CursorReset { reason: ResetReason::Compacted, from: cursor.to_string() })
+                Ok((revision, pointers, sent)) => {
+                    return Ok(Self::start(rest, options, revision, pointers, sent).await);
                 }
+                Err(problem) if problem.kind() == Kind::RevisionCompacted => Some(CursorReset {
+                    reason: ResetReason::Compacted,
+                    from: cursor.to_string(),
+                }),
                 Err(problem) => return Err(problem),
             },
             Err(reset) => reset,
         };
         let (revision, pointers, sent) = Self::read_at(&rest, &options, Revision::ZERO).await?;
         let mut stream = Self::start(rest, options, revision, pointers, sent).await;
-        let event = Self::snapshot_event(&stream.rest, &stream.options, &stream.sent, reset, revision).await?;
+        let event =
+            Self::snapshot_event(&stream.rest, &stream.options, &stream.sent, reset, revision)
+                .await?;
         stream.ready = Some((event, 0));
         Ok(stream)
     }
@@ -235,19 +264,41 @@ impl ConfigStream {
         options: &WatchOptions,
         at: Revision,
     ) -> Result<(Revision, Pointers, Effective), Problem> {
-        let (revision, pointers) = Pointers::read(rest, &options.caller, &options.selection, at).await?;
+        let (revision, pointers) =
+            Pointers::read(rest, &options.caller, &options.selection, at).await?;
         let versions = pointers.versions(&options.selection);
         let sent = Effective::read(rest, &options.caller, &options.selection, versions).await?;
         Ok((revision, pointers, sent))
     }
 
-    async fn start(rest: Rest, options: WatchOptions, revision: Revision, pointers: Pointers, sent: Effective) -> Self {
+    async fn start(
+        rest: Rest,
+        options: WatchOptions,
+        revision: Revision,
+        pointers: Pointers,
+        sent: Effective,
+    ) -> Self {
         // Sends changes of other layers only while the client may read the set itself.
         let own = options.selection.range_of(options.selection.own);
         let heartbeat = Heartbeat::new(rest.draining.clone(), options.caller.expires_at());
         let heartbeat = heartbeat.while_readable(&rest.handle, &options.caller, own);
-        let changes = Changes::after(&rest, &options.caller, &options.selection, revision, pointers).await;
-        Self { rest, options, changes, sent, ready: None, heartbeat, is_over: false }
+        let changes = Changes::after(
+            &rest,
+            &options.caller,
+            &options.selection,
+            revision,
+            pointers,
+        )
+        .await;
+        Self {
+            rest,
+            options,
+            changes,
+            sent,
+            ready: None,
+            heartbeat,
+            is_over: false,
+        }
     }
 
     /// An event with the whole configuration.
@@ -258,16 +309,35 @@ impl ConfigStream {
         reset: Option<CursorReset>,
         revision: Revision,
     ) -> Result<Shared<Vec<Frame>>, Problem> {
-        let WatchOptions { selection, view, reveals, .. } = options;
+        let WatchOptions {
+            selection,
+            view,
+            reveals,
+            ..
+        } = options;
         let frames = || {
             let config = ConfigDocument::of(rest, selection, (*view, *reveals), sent, revision)?;
             let to = rest.cursor(revision);
             let Some(CursorReset { reason, from }) = reset else {
                 return Ok(vec![Frame::event("snapshot", &config).resumable(&to)]);
             };
-            Ok(vec![Frame::event("reset", &ConfigReset { reason, from, to: to.to_string(), config }).resumable(&to)])
+            Ok(vec![
+                Frame::event(
+                    "reset",
+                    &ConfigReset {
+                        reason,
+                        from,
+                        to: to.to_string(),
+                        config,
+                    },
+                )
+                .resumable(&to),
+            ])
         };
-        options.render(rest, sent.size(), frames).await.map(Shared::alone)
+        options
+            .render(rest, sent.size(), frames)
+            .await
+            .map(Shared::alone)
     }
 
     /// Prepares the events for the changes up to `revision`.
@@ -283,10 +353,29 @@ impl ConfigStream {
         if versions == self.sent.versions {
             return Ok(());
         }
-        let now = Effective::read(&self.rest, &self.options.caller, &self.options.selection, versions).await?;
-        let (rest, options, before) = (&self.rest, &self.options, &self.sent);
-        let announcement = Announcement { rest, options, before, now: &now, revision, coalesced };
-        let event = rest.rendering.events.get_or_make(announcement.identity(), announcement.render()).await?;
+        let now = Effective::read(
+            &self.rest,
+            &self.options.caller,
+            &self.options.selection,
+            versions,
+        )
+        .await?;
+        let rest = &self.rest;
+        let options = &self.options;
+        let before = &self.sent;
+        let announcement = Announcement {
+            rest,
+            options,
+            before,
+            now: &now,
+            revision,
+            coalesced,
+        };
+        let event = rest
+            .rendering
+            .events
+            .get_or_make(announcement.identity(), announcement.render())
+            .await?;
         self.ready = Some((event, 0));
         self.sent = now;
         Ok(())
@@ -295,57 +384,105 @@ impl ConfigStream {
     /// Sends the whole configuration again, because the history is compacted.
     async fn start_again(&mut self) -> Result<(), Problem> {
         let (seen, _) = self.changes.seen();
-        let reset = CursorReset { reason: ResetReason::Compacted, from: self.rest.cursor(seen).to_string() };
-        let (revision, pointers, sent) = Self::read_at(&self.rest, &self.options, Revision::ZERO).await?;
-        self.changes =
-            Changes::after(&self.rest, &self.options.caller, &self.options.selection, revision, pointers).await;
+        let reset = CursorReset {
+            reason: ResetReason::Compacted,
+            from: self.rest.cursor(seen).to_string(),
+        };
+        let (revision, pointers, sent) =
+            Self::read_at(&self.rest, &self.options, Revision::ZERO).await?;
+        self.changes = Changes::after(
+            &self.rest,
+            &self.options.caller,
+            &self.options.selection,
+            revision,
+            pointers,
+        )
+        .await;
         self.sent = sent;
-        let event = Self::snapshot_event(&self.rest, &self.options, &self.sent, Some(reset), revision).await?;
+        let event =
+            Self::snapshot_event(&self.rest, &self.options, &self.sent, Some(reset), revision)
+                .await?;
         self.ready = Some((event, 0));
         Ok(())
     }
 
-    /// Ends the stream with a problem. If the cause persists, the client gets it as a proper answer when it connects
-    /// again.
+    /// Ends the stream with a problem. If the cause persists, the client gets it as a proper answer
+    /// when it connects again.
     fn fail(&mut self, problem: Problem) -> Frame {
         self.is_over = true;
         let revision = self.rest.handle.revision();
-        Frame::event("problem", &problem.into_document(self.options.request_id.clone(), revision))
+        Frame::event(
+            "problem",
+            &problem.into_document(self.options.request_id.clone(), revision),
+        )
     }
 }
 
 impl Announcement<'_> {
     /// A text that is the same for all streams of a tenant with the same event.
     fn identity(&self) -> String {
-        let Selection { layers, own, label, version, client: _ } = &self.options.selection;
-        let (before, now) = (self.before.identity(), self.now.identity());
+        let Selection {
+            layers,
+            own,
+            label,
+            version,
+            client: _,
+        } = &self.options.selection;
+        let before = self.before.identity();
+        let now = self.now.identity();
         let change = (before, now, self.revision, self.coalesced);
-        format!("{:?}", (self.options.caller.tenant(), layers, own, label, version, self.options.reveals, change))
+        format!(
+            "{:?}",
+            (
+                self.options.caller.tenant(),
+                layers,
+                own,
+                label,
+                version,
+                self.options.reveals,
+                change
+            )
+        )
     }
 
     /// The frames of the event.
     async fn render(&self) -> Result<Counted<Vec<Frame>>, Problem> {
         let bytes = self.before.size() + self.now.size();
-        self.options.render(self.rest, bytes, || Ok(self.frames(self.difference()?))).await
+        self.options
+            .render(self.rest, bytes, || Ok(self.frames(self.difference()?)))
+            .await
     }
 
     fn difference(&self) -> Result<Vec<ItemChange>, Problem> {
         self.before.check_memory()?;
         self.now.check_memory()?;
-        let (selection, before, after) = (&self.options.selection, self.before.items(), self.now.items());
+        let selection = &self.options.selection;
+        let before = self.before.items();
+        let after = self.now.items();
         let show = |key: &str, (layer, item): (usize, &Item)| {
-            self.rest.shown(&selection.layers[layer], key, item, self.options.reveals)
+            self.rest
+                .shown(&selection.layers[layer], key, item, self.options.reveals)
         };
         let mut changes = Vec::new();
-        let keys: std::collections::BTreeSet<&str> = before.keys().chain(after.keys()).copied().collect();
+        let keys: std::collections::BTreeSet<&str> =
+            before.keys().chain(after.keys()).copied().collect();
         for key in keys {
             match (before.get(key), after.get(key)) {
                 (old, Some(new)) if old.is_none_or(|old| old.1 != new.1) => {
-                    let (key, layer) = (key.to_owned(), selection.layers[new.0].env.clone());
+                    let key = key.to_owned();
+                    let layer = selection.layers[new.0].env.clone();
                     let prev = old.map(|old| show(&key, *old)).transpose()?;
-                    changes.push(ItemChange::Put { item: show(&key, *new)?, key, layer, prev });
+                    changes.push(ItemChange::Put {
+                        item: show(&key, *new)?,
+                        key,
+                        layer,
+                        prev,
+                    });
                 }
-                (Some(old), None) => changes.push(ItemChange::Delete { key: key.to_owned(), prev: show(key, *old)? }),
+                (Some(old), None) => changes.push(ItemChange::Delete {
+                    key: key.to_owned(),
+                    prev: show(key, *old)?,
+                }),
                 (_, _) => {}
             }
         }
@@ -367,7 +504,9 @@ impl Announcement<'_> {
                 coalesced: self.coalesced,
             };
             if is_last {
-                frames.push(Frame::event("release", &document).resumable(&self.rest.cursor(self.revision)));
+                frames.push(
+                    Frame::event("release", &document).resumable(&self.rest.cursor(self.revision)),
+                );
                 return frames;
             }
             frames.push(Frame::event("part", &document));
@@ -389,7 +528,10 @@ impl Source for ConfigStream {
             if self.is_over {
                 return None;
             }
-            let step = self.changes.next_step(&self.rest, &mut self.heartbeat).await;
+            let step = self
+                .changes
+                .next_step(&self.rest, &mut self.heartbeat)
+                .await;
             self.ready = None;
             let done = match step {
                 NextStep::Announce(revision) => self.prepare_events(revision).await,

@@ -1,6 +1,7 @@
 //! Barriers: clients wait while a barrier is held.
 //!
-//! A barrier is one key, exactly that of its name, as in etcd's recipe. It has no owner, and stays until a client releases it.
+//! A barrier is one key, exactly that of its name, as in etcd's recipe. It has no owner, and stays
+//! until a client releases it.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -59,9 +60,17 @@ impl Item for Barrier {
     }
 }
 
-list_of!(list, "/barriers", "listBarriers", "barriers", Barriers, Barrier);
+list_of!(
+    list,
+    "/barriers",
+    "listBarriers",
+    "barriers",
+    Barriers,
+    Barrier
+);
 
-/// Sets up a barrier: from now on, clients that wait for it wait until its release. A repetition is safe.
+/// Sets up a barrier: from now on, clients that wait for it wait until its release. A repetition is
+/// safe.
 #[utoipa::path(
     put,
     path = "/barriers/{name}",
@@ -73,12 +82,33 @@ list_of!(list, "/barriers", "listBarriers", "barriers", Barriers, Barrier);
         (status = 200, description = "Held already", body = Barrier),
     )
 )]
-pub(crate) async fn hold(Guarded(rest): Guarded, Call(caller, barrier): Call) -> Result<Response, Problem> {
-    let hold = HoldBarrier { key: barrier.etcd_name().into() };
-    let (revision, outcome) = rest.handle.run(caller.0, hold).await.map_err(Problem::of_write)?;
-    let HoldOutcome { barrier: kv, is_new } = outcome;
-    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-    Ok(reply(status, revision, [], &Barrier::of(&barrier, Some(&kv), revision)))
+pub(crate) async fn hold(
+    Guarded(rest): Guarded,
+    Call(caller, barrier): Call,
+) -> Result<Response, Problem> {
+    let hold = HoldBarrier {
+        key: barrier.etcd_name().into(),
+    };
+    let (revision, outcome) = rest
+        .handle
+        .run(caller.0, hold)
+        .await
+        .map_err(Problem::of_write)?;
+    let HoldOutcome {
+        barrier: kv,
+        is_new,
+    } = outcome;
+    let status = if is_new {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
+    };
+    Ok(reply(
+        status,
+        revision,
+        [],
+        &Barrier::of(&barrier, Some(&kv), revision),
+    ))
 }
 
 /// Shows a barrier. With `wait` the answer comes as soon as the barrier is free.
@@ -102,13 +132,25 @@ pub(crate) async fn show(
     let wait = wait::in_query(&mut query)?;
     query.finish()?;
     let mut seen = (None, rest.handle.revision());
-    let released = rest.handle.wait_until(&caller, KeyRange::Single(barrier.etcd_name().into()), wait, |keys| {
-        seen = (keys.first_created().cloned(), keys.revision());
-        keys.is_empty().then_some(())
-    });
-    rest.unless_stopping(released).await?.map_err(Problem::of_read)?;
+    let released = rest.handle.wait_until(
+        &caller,
+        KeyRange::Single(barrier.etcd_name().into()),
+        wait,
+        |keys| {
+            seen = (keys.first_created().cloned(), keys.revision());
+            keys.is_empty().then_some(())
+        },
+    );
+    rest.unless_stopping(released)
+        .await?
+        .map_err(Problem::of_read)?;
     let (held, revision) = seen;
-    Ok(reply(StatusCode::OK, revision, [], &Barrier::of(&barrier, held.as_ref(), revision)))
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [],
+        &Barrier::of(&barrier, held.as_ref(), revision),
+    ))
 }
 
 /// Releases a barrier, so that all waiting clients continue. A repetition is safe.
@@ -120,8 +162,14 @@ pub(crate) async fn show(
     params(("name" = String, Path, description = "Its name", example = "migration"), IfLock),
     responses((status = 204, description = "The barrier is free"))
 )]
-pub(crate) async fn release(Guarded(rest): Guarded, Call(caller, barrier): Call) -> Result<Response, Problem> {
+pub(crate) async fn release(
+    Guarded(rest): Guarded,
+    Call(caller, barrier): Call,
+) -> Result<Response, Problem> {
     let key = barrier.etcd_name().into();
-    rest.handle.run(caller.0, recipes::Release { key, token: None }).await.map_err(Problem::of_write)?;
+    rest.handle
+        .run(caller.0, recipes::Release { key, token: None })
+        .await
+        .map_err(Problem::of_write)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -62,23 +62,42 @@ pub(crate) struct Counter {
 
 impl Counter {
     fn of(counter: &Resource, value: i64, mod_revision: Revision, revision: Revision) -> Self {
-        Self { named: counter.named(), value, mod_revision: mod_revision.get(), revision: revision.get() }
+        Self {
+            named: counter.named(),
+            value,
+            mod_revision: mod_revision.get(),
+            revision: revision.get(),
+        }
     }
 }
 
 impl Item for Counter {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
-        let Some(kv) = at.key(resource.etcd_name().into()).await? else { return Ok(None) };
+        let Some(kv) = at.key(resource.etcd_name().into()).await? else {
+            return Ok(None);
+        };
         let value = recipes::sync::number(&kv.value);
         Ok(value.map(|value| Self::of(&resource, value, kv.mod_revision, at.revision)))
     }
 }
 
-list_of!(list, "/counters", "listCounters", "counters", Counters, Counter);
+list_of!(
+    list,
+    "/counters",
+    "listCounters",
+    "counters",
+    Counters,
+    Counter
+);
 
 fn answer(counter: &Resource, value: i64, mod_revision: Revision, revision: Revision) -> Response {
     let tag = format!("\"{mod_revision}\"");
-    reply(StatusCode::OK, revision, [(ETAG, tag)], &Counter::of(counter, value, mod_revision, revision))
+    reply(
+        StatusCode::OK,
+        revision,
+        [(ETAG, tag)],
+        &Counter::of(counter, value, mod_revision, revision),
+    )
 }
 
 async fn change(
@@ -88,9 +107,15 @@ async fn change(
     recipe: impl Recipe<Outcome = CounterOutcome>,
 ) -> Result<Response, Problem> {
     let name = &resource.name;
-    let (revision, outcome) = rest.handle.run(caller.0, recipe).await.map_err(Problem::of_write)?;
+    let (revision, outcome) = rest
+        .handle
+        .run(caller.0, recipe)
+        .await
+        .map_err(Problem::of_write)?;
     match outcome {
-        CounterOutcome::Changed { value, counter } => Ok(answer(resource, value, counter.mod_revision, revision)),
+        CounterOutcome::Changed { value, counter } => {
+            Ok(answer(resource, value, counter.mod_revision, revision))
+        }
         CounterOutcome::OutOfBounds { value } => {
             let detail = format!("{name}: the value is {value}, and the sum is out of bounds");
             Err(Problem::new(Kind::CounterOutOfBounds, detail).seen_at(revision))
@@ -101,7 +126,10 @@ async fn change(
 }
 
 fn not_a_number(name: &str) -> Problem {
-    Problem::new(Kind::NotANumber, format!("{name}: the value of its key is not a number"))
+    Problem::new(
+        Kind::NotANumber,
+        format!("{name}: the value of its key is not a number"),
+    )
 }
 
 /// Adds to a counter atomically. If the sum is out of bounds, the counter does not change.
@@ -128,7 +156,12 @@ pub(crate) async fn increment(
     if min.zip(max).is_some_and(|(min, max)| min > max) {
         return Err(Problem::invalid("min is above max"));
     }
-    let increment = Increment { key: counter.etcd_name().into(), by: by.unwrap_or(1), min, max };
+    let increment = Increment {
+        key: counter.etcd_name().into(),
+        by: by.unwrap_or(1),
+        min,
+        max,
+    };
     change(&rest, caller, &counter, increment).await
 }
 
@@ -156,19 +189,30 @@ pub(crate) async fn set(
     headers: HeaderMap,
     Json(request): Json<CounterRequest>,
 ) -> Result<Response, Problem> {
-    let value = request.value.ok_or_else(|| Problem::invalid("value is missing"))?;
+    let value = request
+        .value
+        .ok_or_else(|| Problem::invalid("value is missing"))?;
     let expect = expected(&headers)?;
-    let set = SetCounter { key: counter.etcd_name().into(), value, expect };
+    let set = SetCounter {
+        key: counter.etcd_name().into(),
+        value,
+        expect,
+    };
     change(&rest, caller, &counter, set).await
 }
 
 /// Required revision of a counter, from the headers; zero for a counter that was never changed.
 fn expected(headers: &HeaderMap) -> Result<Option<Revision>, Problem> {
-    match (Tags::parse_one(headers, &IF_MATCH)?, Tags::parse_one(headers, &IF_NONE_MATCH)?) {
+    match (
+        Tags::parse_one(headers, &IF_MATCH)?,
+        Tags::parse_one(headers, &IF_NONE_MATCH)?,
+    ) {
         (None, None) => Ok(None),
         (Some(Tags::Listed(tags)), None) => Ok(Some(tags[0])),
         (None, Some(Tags::Any)) => Ok(Some(Revision::ZERO)),
-        _ => Err(Problem::invalid("a counter accepts If-Match with a revision, or If-None-Match: *, or neither")),
+        _ => Err(Problem::invalid(
+            "a counter accepts If-Match with a revision, or If-None-Match: *, or neither",
+        )),
     }
 }
 
@@ -184,10 +228,19 @@ fn expected(headers: &HeaderMap) -> Result<Option<Revision>, Problem> {
         (status = 409, description = "`not-a-number`"),
     )
 )]
-pub(crate) async fn show(State(rest): State<Rest>, Call(caller, counter): Call) -> Result<Response, Problem> {
+pub(crate) async fn show(
+    State(rest): State<Rest>,
+    Call(caller, counter): Call,
+) -> Result<Response, Problem> {
     let key: Bytes = counter.etcd_name().into();
-    let read = rest.handle.range(&caller, RangeRequest::new(KeyRange::Single(key))).await.map_err(Problem::of_read)?;
-    let Some(kv) = read.kvs.first() else { return Ok(answer(&counter, 0, Revision::ZERO, read.revision)) };
+    let read = rest
+        .handle
+        .range(&caller, RangeRequest::new(KeyRange::Single(key)))
+        .await
+        .map_err(Problem::of_read)?;
+    let Some(kv) = read.kvs.first() else {
+        return Ok(answer(&counter, 0, Revision::ZERO, read.revision));
+    };
     let value = recipes::sync::number(&kv.value).ok_or_else(|| not_a_number(&counter.name))?;
     Ok(answer(&counter, value, kv.mod_revision, read.revision))
 }

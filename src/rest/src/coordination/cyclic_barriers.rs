@@ -9,7 +9,9 @@ use node::WaitOutcome;
 use recipes::Session;
 use recipes::sync::{Arrive, ArriveOutcome};
 
-use crate::coordination::parties::{Party, Phase, RoundState, check_parties, lost, mismatch, parties_of};
+use crate::coordination::parties::{
+    Party, Phase, RoundState, check_parties, lost, mismatch, parties_of,
+};
 use crate::locks::if_lock::IfLock;
 use crate::problem::{Kind, Problem};
 use crate::request::call::Call;
@@ -29,11 +31,14 @@ bodies! {
     #[schema(example = json!({"ttl": "60s", "parties": 3}))]
     NewArrivalRequest,
     {
-        /// Required: number of parties that trip the barrier. 1 to 4000, and the same for all parties of a generation.
+        /// Required: number of parties that trip the barrier. 1 to 4000, and the same for all
+        /// parties of a generation.
         parties: Option<u32>,
-        /// Longest wait for the other parties: up to `10m`. Default `0s`. The party stays after the wait.
+        /// Longest wait for the other parties: up to `10m`. Default `0s`. The party stays after the
+        /// wait.
         wait: Option<Span>,
-        /// Number of the generation, so that a repeated request does not count as an arrival in the next generation. Default: the current generation.
+        /// Number of the generation, so that a repeated request does not count as an arrival in the
+        /// next generation. Default: the current generation.
         generation: Option<u64>,
     }
 }
@@ -56,11 +61,14 @@ bodies! {
             `claim-lost`"),
     )
 )]
-pub(crate) async fn create(WithNewSession(request): WithNewSession<NewArrivalRequest>) -> Result<Response, Problem> {
+pub(crate) async fn create(
+    WithNewSession(request): WithNewSession<NewArrivalRequest>,
+) -> Result<Response, Problem> {
     meet(request).await
 }
 
-/// Arrives at a cyclic barrier with an open session, and waits for the other parties. A repetition is safe if the request names the generation.
+/// Arrives at a cyclic barrier with an open session, and waits for the other parties. A repetition
+/// is safe if the request names the generation.
 #[utoipa::path(
     put,
     path = "/cyclic-barriers/{name}/parties/{session}",
@@ -80,39 +88,80 @@ pub(crate) async fn create(WithNewSession(request): WithNewSession<NewArrivalReq
             `claim-lost`"),
     )
 )]
-pub(crate) async fn arrive(WithOpenSession(request): WithOpenSession<ArrivalRequest>) -> Result<Response, Problem> {
+pub(crate) async fn arrive(
+    WithOpenSession(request): WithOpenSession<ArrivalRequest>,
+) -> Result<Response, Problem> {
     meet(request).await
 }
 
 async fn meet(request: Participation<ArrivalRequest>) -> Result<Response, Problem> {
-    let Participation { rest, caller, resource: barrier, session, body } = request;
+    let Participation {
+        rest,
+        caller,
+        resource: barrier,
+        session,
+        body,
+    } = request;
     let parties = check_parties(body.parties)?;
     let wait = wait::in_body(body.wait)?;
     rest.check_lines(&caller, once(&parties_of(&barrier)))?;
-    let session = rest.handle.sessions().of_request(session).map_err(Problem::of_write)?;
+    let session = rest
+        .handle
+        .sessions()
+        .of_request(session)
+        .map_err(Problem::of_write)?;
     let generation = body.generation;
-    let arrive = Arrive { prefix: barrier.prefix(), session: session.clone(), parties, generation };
-    let arrived = rest.unless_stopping(rest.handle.barriers().arrive(caller.identity(), arrive, wait)).await?;
+    let arrive = Arrive {
+        prefix: barrier.prefix(),
+        session: session.clone(),
+        parties,
+        generation,
+    };
+    let arrived = rest
+        .unless_stopping(
+            rest.handle
+                .barriers()
+                .arrive(caller.identity(), arrive, wait),
+        )
+        .await?;
     let (revision, outcome) = arrived.map_err(Problem::of_write)?;
     let name = &barrier.name;
     let (state, lease, generation, arrived) = match outcome {
         WaitOutcome::Decided(ArriveOutcome::Tripped { generation }) => {
-            // A session that belongs to this request has ended with the generation, or was never opened.
+            // A session that belongs to this request has ended with the generation, or was never
+            // opened.
             let lease = matches!(session, Session::Existing(_)).then(|| session.lease());
             (Phase::Ready, lease, generation, parties as usize)
         }
-        WaitOutcome::Decided(ArriveOutcome::Waiting { party, generation, arrived, .. }) => {
-            (Phase::Entering, Some(party.lease), generation, arrived)
+        WaitOutcome::Decided(ArriveOutcome::Waiting {
+            party,
+            generation,
+            arrived,
+            ..
+        }) => (Phase::Entering, Some(party.lease), generation, arrived),
+        WaitOutcome::Decided(ArriveOutcome::Mismatch { parties }) => {
+            return Err(mismatch(&barrier, parties));
         }
-        WaitOutcome::Decided(ArriveOutcome::Mismatch { parties }) => return Err(mismatch(&barrier, parties)),
         WaitOutcome::Decided(ArriveOutcome::NotYet { generation }) => {
-            return Err(Problem::new(Kind::BarrierMismatch, format!("{name}: the current generation is {generation}")));
+            return Err(Problem::new(
+                Kind::BarrierMismatch,
+                format!("{name}: the current generation is {generation}"),
+            ));
         }
-        WaitOutcome::Decided(ArriveOutcome::NoSession(why)) => return Err(wait::absent(&session, why)),
+        WaitOutcome::Decided(ArriveOutcome::NoSession(why)) => {
+            return Err(wait::absent(&session, why));
+        }
         WaitOutcome::Lost => return Err(lost(&barrier)),
     };
-    let round = RoundState { state, generation, parties: parties.into(), arrived };
-    Ok(Party::answer(&rest, &caller, &barrier, lease, round, revision))
+    let round = RoundState {
+        state,
+        generation,
+        parties: parties.into(),
+        arrived,
+    };
+    Ok(Party::answer(
+        &rest, &caller, &barrier, lease, round, revision,
+    ))
 }
 
 /// Withdraws a waiting party from a cyclic barrier. A repetition is safe.
@@ -129,9 +178,18 @@ async fn meet(request: Participation<ArrivalRequest>) -> Result<Response, Proble
 )]
 pub(crate) async fn withdraw(
     State(rest): State<Rest>,
-    Call(caller, MemberPath { resource: barrier, session }): Call<MemberPath>,
+    Call(
+        caller,
+        MemberPath {
+            resource: barrier,
+            session,
+        },
+    ): Call<MemberPath>,
 ) -> Result<Response, Problem> {
     let key = recipes::contender_key(&parties_of(&barrier), session.lease());
-    rest.handle.run(caller.0, recipes::Release { key, token: None }).await.map_err(Problem::of_write)?;
+    rest.handle
+        .run(caller.0, recipes::Release { key, token: None })
+        .await
+        .map_err(Problem::of_write)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

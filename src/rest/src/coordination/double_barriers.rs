@@ -1,4 +1,5 @@
-//! Double barriers: parties start together when all have entered, and finish together when all have left.
+//! Double barriers: parties start together when all have entered, and finish together when all have
+//! left.
 
 use std::iter::once;
 
@@ -8,7 +9,9 @@ use axum::response::{IntoResponse, Response};
 use node::{LeaveStatus, WaitOutcome};
 use recipes::sync::{Enter, EnterOutcome, Leave};
 
-use crate::coordination::parties::{Party, Phase, RoundState, check_parties, lost, mismatch, parties_of};
+use crate::coordination::parties::{
+    Party, Phase, RoundState, check_parties, lost, mismatch, parties_of,
+};
 use crate::locks::if_lock::IfLock;
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
@@ -29,9 +32,11 @@ bodies! {
     #[schema(example = json!({"ttl": "60s", "parties": 3}))]
     NewEntryRequest,
     {
-        /// Required: number of parties of a round. At least 1, and the same for all parties of a round.
+        /// Required: number of parties of a round. At least 1, and the same for all parties of a
+        /// round.
         parties: Option<u32>,
-        /// Longest wait for the other parties: up to `10m`. Default `0s`. The party stays after the wait.
+        /// Longest wait for the other parties: up to `10m`. Default `0s`. The party stays after the
+        /// wait.
         wait: Option<Span>,
     }
 }
@@ -53,11 +58,14 @@ bodies! {
         (status = 409, description = "`barrier-full`, `barrier-mismatch` or `claim-lost`"),
     )
 )]
-pub(crate) async fn create(WithNewSession(request): WithNewSession<NewEntryRequest>) -> Result<Response, Problem> {
+pub(crate) async fn create(
+    WithNewSession(request): WithNewSession<NewEntryRequest>,
+) -> Result<Response, Problem> {
     meet(request).await
 }
 
-/// Enters a double barrier with an open session, and waits for the other parties. A repetition is safe.
+/// Enters a double barrier with an open session, and waits for the other parties. A repetition is
+/// safe.
 #[utoipa::path(
     put,
     path = "/double-barriers/{name}/parties/{session}",
@@ -76,43 +84,81 @@ pub(crate) async fn create(WithNewSession(request): WithNewSession<NewEntryReque
         (status = 409, description = "`barrier-full`, `barrier-mismatch` or `claim-lost`"),
     )
 )]
-pub(crate) async fn enter(WithOpenSession(request): WithOpenSession<EntryRequest>) -> Result<Response, Problem> {
+pub(crate) async fn enter(
+    WithOpenSession(request): WithOpenSession<EntryRequest>,
+) -> Result<Response, Problem> {
     meet(request).await
 }
 
 async fn meet(request: Participation<EntryRequest>) -> Result<Response, Problem> {
-    let Participation { rest, caller, resource: barrier, session, body } = request;
+    let Participation {
+        rest,
+        caller,
+        resource: barrier,
+        session,
+        body,
+    } = request;
     let parties = check_parties(body.parties)?;
     let wait = wait::in_body(body.wait)?;
     rest.check_lines(&caller, once(&parties_of(&barrier)))?;
-    let session = rest.handle.sessions().of_request(session).map_err(Problem::of_write)?;
-    let enter = Enter { prefix: barrier.prefix(), record: barrier.record(), session: session.clone(), count: parties };
-    let entered = rest.unless_stopping(rest.handle.barriers().enter(caller.identity(), enter, wait)).await?;
+    let session = rest
+        .handle
+        .sessions()
+        .of_request(session)
+        .map_err(Problem::of_write)?;
+    let enter = Enter {
+        prefix: barrier.prefix(),
+        record: barrier.record(),
+        session: session.clone(),
+        count: parties,
+    };
+    let entered = rest
+        .unless_stopping(rest.handle.barriers().enter(caller.identity(), enter, wait))
+        .await?;
     let (revision, outcome) = entered.map_err(Problem::of_write)?;
     let name = &barrier.name;
     let (state, party, generation, arrived) = match outcome {
-        WaitOutcome::Decided(EnterOutcome::Ready { party, generation, .. }) => {
-            (Phase::Ready, party, generation, parties as usize)
-        }
-        WaitOutcome::Decided(EnterOutcome::Entering { party, generation, present, .. }) => {
-            (Phase::Entering, party, generation, present)
-        }
+        WaitOutcome::Decided(EnterOutcome::Ready {
+            party, generation, ..
+        }) => (Phase::Ready, party, generation, parties as usize),
+        WaitOutcome::Decided(EnterOutcome::Entering {
+            party,
+            generation,
+            present,
+            ..
+        }) => (Phase::Entering, party, generation, present),
         WaitOutcome::Decided(EnterOutcome::Full { generation }) => {
             let detail = format!(
                 "{name}: all parties of round {generation} have entered; the next round begins when they have left"
             );
             return Err(Problem::new(Kind::BarrierFull, detail));
         }
-        WaitOutcome::Decided(EnterOutcome::Mismatch { count }) => return Err(mismatch(&barrier, count)),
-        WaitOutcome::Decided(EnterOutcome::NoSession(why)) => return Err(wait::absent(&session, why)),
+        WaitOutcome::Decided(EnterOutcome::Mismatch { count }) => {
+            return Err(mismatch(&barrier, count));
+        }
+        WaitOutcome::Decided(EnterOutcome::NoSession(why)) => {
+            return Err(wait::absent(&session, why));
+        }
         WaitOutcome::Lost => return Err(lost(&barrier)),
     };
-    let round = RoundState { state, generation, parties: parties.into(), arrived };
-    Ok(Party::answer(&rest, &caller, &barrier, Some(party.lease), round, revision))
+    let round = RoundState {
+        state,
+        generation,
+        parties: parties.into(),
+        arrived,
+    };
+    Ok(Party::answer(
+        &rest,
+        &caller,
+        &barrier,
+        Some(party.lease),
+        round,
+        revision,
+    ))
 }
 
-/// Leaves a double barrier, and waits until all parties have left. A repetition is safe. A party that leaves before all have entered withdraws its
-/// entry.
+/// Leaves a double barrier, and waits until all parties have left. A repetition is safe. A party
+/// that leaves before all have entered withdraws its entry.
 #[utoipa::path(
     delete,
     path = "/double-barriers/{name}/parties/{session}",
@@ -132,21 +178,54 @@ async fn meet(request: Participation<EntryRequest>) -> Result<Response, Problem>
 pub(crate) async fn leave(
     State(rest): State<Rest>,
     caller: Caller,
-    MemberPath { resource: barrier, session }: MemberPath,
+    MemberPath {
+        resource: barrier,
+        session,
+    }: MemberPath,
     mut query: Query,
 ) -> Result<Response, Problem> {
     let generation = query.positive("generation")?.map(i64::cast_unsigned);
     let wait = wait::in_query(&mut query)?;
     query.finish()?;
     rest.check_lines(&caller, once(&parties_of(&barrier)))?;
-    let (prefix, lease) = (barrier.prefix(), session.lease());
-    let leave = Leave { prefix, record: barrier.record(), lease, generation };
-    let left = rest.unless_stopping(rest.handle.barriers().leave(caller.identity(), leave, wait)).await?;
-    let LeaveStatus { generation, remaining, revision } = left.map_err(Problem::of_write)?;
+    let prefix = barrier.prefix();
+    let lease = session.lease();
+    let leave = Leave {
+        prefix,
+        record: barrier.record(),
+        lease,
+        generation,
+    };
+    let left = rest
+        .unless_stopping(rest.handle.barriers().leave(caller.identity(), leave, wait))
+        .await?;
+    let LeaveStatus {
+        generation,
+        remaining,
+        revision,
+    } = left.map_err(Problem::of_write)?;
     if remaining == 0 {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    let parties = rest.handle.barriers().round(&caller, barrier.record()).await.map_err(Problem::of_read)?.count;
-    let round = RoundState { state: Phase::Leaving, generation, parties, arrived: remaining };
-    Ok(Party::answer(&rest, &caller, &barrier, Some(lease), round, revision))
+    let parties = rest
+        .handle
+        .barriers()
+        .round(&caller, barrier.record())
+        .await
+        .map_err(Problem::of_read)?
+        .count;
+    let round = RoundState {
+        state: Phase::Leaving,
+        generation,
+        parties,
+        arrived: remaining,
+    };
+    Ok(Party::answer(
+        &rest,
+        &caller,
+        &barrier,
+        Some(lease),
+        round,
+        revision,
+    ))
 }

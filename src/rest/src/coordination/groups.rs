@@ -1,4 +1,5 @@
-//! Groups of members. A member belongs to a group until it leaves or its session ends. Each event contains all members.
+//! Groups of members. A member belongs to a group until it leaves or its session ends. Each event
+//! contains all members.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -33,7 +34,8 @@ use crate::sessions::participation::{Participation, WithNewSession, WithOpenSess
 use crate::sessions::record::Lifetime;
 use crate::state::{ReadAt, Rest};
 
-/// Size of the members in bytes of JSON at which the document of a group is full. A group has no pages, so this is more than a page has.
+/// Size of the members in bytes of JSON at which the document of a group is full. A group has no
+/// pages, so this is more than a page has.
 const MEMBERS_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Number of members that have names in the document of a group. Each name costs a read.
@@ -47,7 +49,8 @@ bodies! {
     #[schema(example = json!({"ttl": "10s", "value": "10.0.0.7:8080"}))]
     NewMemberRequest,
     {
-        /// Data of the member for other clients. It replaces the value of an existing member. Default empty.
+        /// Data of the member for other clients. It replaces the value of an existing member.
+        /// Default empty.
         value: Option<String>,
         /// Encoding of `value`. Default `utf8`.
         encoding: Option<InputEncoding>,
@@ -60,7 +63,8 @@ pub(crate) struct GroupMember {
     /// Its session.
     #[schema(examples("694d805f7877a227"))]
     pub(crate) session: String,
-    /// The name of its session, if it has one. Only for the first 10,000 members, and not in events.
+    /// The name of its session, if it has one. Only for the first 10,000 members, and not in
+    /// events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
     /// Its value.
@@ -110,15 +114,23 @@ pub(crate) struct GroupState {
     /// The group.
     #[serde(flatten)]
     pub(crate) group: Group,
-    /// All members, in the order in which they joined. The list ends after 32 MiB; then it has fewer members than `size`.
+    /// All members, in the order in which they joined. The list ends after 32 MiB; then it has
+    /// fewer members than `size`.
     pub(crate) members: Vec<GroupMember>,
 }
 
 impl From<&KeyValue> for GroupMember {
     fn from(kv: &KeyValue) -> Self {
         let shown = RequestedEncoding::Auto.show(&kv.value);
-        let (value, encoding) = (shown.value, shown.encoding);
-        Self { session: session_of(kv), name: None, value, encoding, create_revision: kv.create_revision.get() }
+        let value = shown.value;
+        let encoding = shown.encoding;
+        Self {
+            session: session_of(kv),
+            name: None,
+            value,
+            encoding,
+            create_revision: kv.create_revision.get(),
+        }
     }
 }
 
@@ -126,21 +138,36 @@ impl GroupState {
     fn of(group: &Resource, keys: &Keys) -> Self {
         let mut members: Vec<&KeyValue> = keys.iter().collect();
         members.sort_by_key(|kv| kv.create_revision);
-        let (size, mut bytes) = (i64::try_from(members.len()).unwrap_or(i64::MAX), 0);
-        let members = members.into_iter().map(GroupMember::from).take_while(|member| {
-            let has_room = bytes < MEMBERS_BYTES_MAX;
-            bytes += serde_json::to_vec(member).map_or(0, |text| text.len());
-            has_room
-        });
+        let size = i64::try_from(members.len()).unwrap_or(i64::MAX);
+        let mut bytes = 0;
+        let members = members
+            .into_iter()
+            .map(GroupMember::from)
+            .take_while(|member| {
+                let has_room = bytes < MEMBERS_BYTES_MAX;
+                bytes += serde_json::to_vec(member).map_or(0, |text| text.len());
+                has_room
+            });
         let members = members.collect();
-        Self { group: Group { named: group.named(), size, revision: keys.revision().get() }, members }
+        Self {
+            group: Group {
+                named: group.named(),
+                size,
+                revision: keys.revision().get(),
+            },
+            members,
+        }
     }
 }
 
 impl Item for Group {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
         let size = at.count(resource.prefix()).await?;
-        Ok((size > 0).then(|| Self { named: resource.named(), size, revision: at.revision.get() }))
+        Ok((size > 0).then(|| Self {
+            named: resource.named(),
+            size,
+            revision: at.revision.get(),
+        }))
     }
 }
 
@@ -162,7 +189,9 @@ list_of!(list, "/groups", "listGroups", "groups", Groups, Group);
         (status = 409, description = "`claim-lost`: an earlier arrival of this request joined, and its session has ended"),
     )
 )]
-pub(crate) async fn create(WithNewSession(request): WithNewSession<NewMemberRequest>) -> Result<Response, Problem> {
+pub(crate) async fn create(
+    WithNewSession(request): WithNewSession<NewMemberRequest>,
+) -> Result<Response, Problem> {
     join_or_update(request).await
 }
 
@@ -184,22 +213,49 @@ pub(crate) async fn create(WithNewSession(request): WithNewSession<NewMemberRequ
         (status = 404, description = "`session-not-found`"),
     )
 )]
-pub(crate) async fn join(WithOpenSession(request): WithOpenSession<MemberRequest>) -> Result<Response, Problem> {
+pub(crate) async fn join(
+    WithOpenSession(request): WithOpenSession<MemberRequest>,
+) -> Result<Response, Problem> {
     join_or_update(request).await
 }
 
 async fn join_or_update(request: Participation<MemberRequest>) -> Result<Response, Problem> {
-    let Participation { rest, caller, resource: group, session, body } = request;
-    let value = body.encoding.unwrap_or_default().read(body.value.unwrap_or_default())?;
-    let session = rest.handle.sessions().of_request(session).map_err(Problem::of_write)?;
-    let join = Join { prefix: group.prefix(), session: session.clone(), value };
-    let (revision, outcome) = rest.handle.run(caller.0, join).await.map_err(Problem::of_write)?;
+    let Participation {
+        rest,
+        caller,
+        resource: group,
+        session,
+        body,
+    } = request;
+    let value = body
+        .encoding
+        .unwrap_or_default()
+        .read(body.value.unwrap_or_default())?;
+    let session = rest
+        .handle
+        .sessions()
+        .of_request(session)
+        .map_err(Problem::of_write)?;
+    let join = Join {
+        prefix: group.prefix(),
+        session: session.clone(),
+        value,
+    };
+    let (revision, outcome) = rest
+        .handle
+        .run(caller.0, join)
+        .await
+        .map_err(Problem::of_write)?;
     let (kv, is_new) = match outcome {
         JoinOutcome::Joined { member, is_new } => (member, is_new),
         JoinOutcome::NoSession(why) => return Err(wait::absent(&session, why)),
     };
     // A repeated POST finds the member of the first arrival.
-    let status = if is_new || matches!(session, Session::New(_)) { StatusCode::CREATED } else { StatusCode::OK };
+    let status = if is_new || matches!(session, Session::New(_)) {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
+    };
     let membership = Membership {
         group: group.name.clone(),
         member: GroupMember::from(&kv),
@@ -225,10 +281,19 @@ async fn join_or_update(request: Participation<MemberRequest>) -> Result<Respons
 )]
 pub(crate) async fn leave(
     State(rest): State<Rest>,
-    Call(caller, MemberPath { resource: group, session }): Call<MemberPath>,
+    Call(
+        caller,
+        MemberPath {
+            resource: group,
+            session,
+        },
+    ): Call<MemberPath>,
 ) -> Result<Response, Problem> {
     let key = recipes::contender_key(&group.prefix(), session.lease());
-    rest.handle.run(caller.0, recipes::Release { key, token: None }).await.map_err(Problem::of_write)?;
+    rest.handle
+        .run(caller.0, recipes::Release { key, token: None })
+        .await
+        .map_err(Problem::of_write)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -241,22 +306,41 @@ pub(crate) async fn leave(
     params(("name" = String, Path, description = "Its name", example = "workers")),
     responses((status = 200, description = "The group with its members", body = GroupState))
 )]
-pub(crate) async fn show(State(rest): State<Rest>, Call(caller, group): Call) -> Result<Response, Problem> {
-    let keys = rest.handle.keys(&caller, KeyRange::prefix(group.prefix())).await.map_err(Problem::of_read)?;
+pub(crate) async fn show(
+    State(rest): State<Rest>,
+    Call(caller, group): Call,
+) -> Result<Response, Problem> {
+    let keys = rest
+        .handle
+        .keys(&caller, KeyRange::prefix(group.prefix()))
+        .await
+        .map_err(Problem::of_read)?;
     let bytes = bytes_of(keys.iter());
-    let mut state = rest.rendering.run(&group.namespace, bytes, || GroupState::of(&group, &keys)).await;
+    let mut state = rest
+        .rendering
+        .run(&group.namespace, bytes, || GroupState::of(&group, &keys))
+        .await;
     for member in state.members.iter_mut().take(NAMED_MAX) {
-        member.name = name_of_session(rest.latest(&caller), &group.namespace, &member.session).await;
+        member.name =
+            name_of_session(rest.latest(&caller), &group.namespace, &member.session).await;
     }
-    let bytes = bytes + state.members.iter().flat_map(|member| &member.name).map(String::len).sum::<usize>();
+    let bytes = bytes
+        + state
+            .members
+            .iter()
+            .flat_map(|member| &member.name)
+            .map(String::len)
+            .sum::<usize>();
     let answer = || reply(StatusCode::OK, keys.revision(), [], &state);
     Ok(rest.rendering.run(&group.namespace, bytes, answer).await)
 }
 
 /// Follows a group. Each event has all members as of one store revision.
 ///
-/// Events: `members`, `progress` (no changes up to this revision), `reset` (the cursor is invalid; the current state follows), `goaway` (the server
-/// stops; connect again). The id of an event is a cursor: send the last one in `Last-Event-ID` or `cursor` to continue without gaps and repetitions.
+/// Events: `members`, `progress` (no changes up to this revision), `reset` (the cursor is invalid;
+/// the current state follows), `goaway` (the server stops; connect again). The id of an event is a
+/// cursor: send the last one in `Last-Event-ID` or `cursor` to continue without gaps and
+/// repetitions.
 #[utoipa::path(
     get,
     path = "/groups/{name}/events",
@@ -267,8 +351,13 @@ pub(crate) async fn show(State(rest): State<Rest>, Call(caller, group): Call) ->
         ("cursor" = Option<String>, Query, description = "Id of the last received event"),
     )
 )]
-pub(crate) async fn follow(group: Resource, subscription: Subscription) -> Result<Response, Problem> {
-    subscription.stream(group.prefix(), GroupEvents { group }).await
+pub(crate) async fn follow(
+    group: Resource,
+    subscription: Subscription,
+) -> Result<Response, Problem> {
+    subscription
+        .stream(group.prefix(), GroupEvents { group })
+        .await
 }
 
 struct GroupEvents {
@@ -278,7 +367,11 @@ struct GroupEvents {
 impl ResourceEvents for GroupEvents {
     async fn snapshot(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
         let event = || Frame::event("members", &GroupState::of(&self.group, keys));
-        vec![rest.rendering.run(&self.group.namespace, bytes_of(keys.iter()), event).await]
+        vec![
+            rest.rendering
+                .run(&self.group.namespace, bytes_of(keys.iter()), event)
+                .await,
+        ]
     }
 
     /// Every revision that changes the keys changes the members or their values.

@@ -1,4 +1,5 @@
-//! Countdown latches: parties count down, and clients wait until the count is 0. An open latch stays open.
+//! Countdown latches: parties count down, and clients wait until the count is 0. An open latch
+//! stays open.
 
 use std::iter::once;
 
@@ -40,7 +41,8 @@ pub(crate) struct LatchRequest {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"by": "worker-7"}))]
 pub(crate) struct CountDownRequest {
-    /// Name of the party. A party with a name counts only once. Without a name every request counts.
+    /// Name of the party. A party with a name counts only once. Without a name every request
+    /// counts.
     pub(crate) by: Option<String>,
 }
 
@@ -63,7 +65,13 @@ pub(crate) struct Latch {
 
 impl Latch {
     fn of(latch: &Resource, remaining: u64, count: u64, revision: Revision) -> Self {
-        Self { named: latch.named(), remaining, count, counted: None, revision: revision.get() }
+        Self {
+            named: latch.named(),
+            remaining,
+            count,
+            counted: None,
+            revision: revision.get(),
+        }
     }
 }
 
@@ -82,13 +90,22 @@ fn key(latch: &Resource) -> Bytes {
 }
 
 /// Runs `first`, and then repeats `further` until all parties of an earlier latch are deleted.
-async fn run_to_end<R>(rest: &Rest, caller: Identity, first: R, further: R) -> Result<(Revision, LatchOutcome), Problem>
+async fn run_to_end<R>(
+    rest: &Rest,
+    caller: Identity,
+    first: R,
+    further: R,
+) -> Result<(Revision, LatchOutcome), Problem>
 where
     R: Recipe<Outcome = LatchOutcome> + Clone,
 {
     let mut recipe = first;
     loop {
-        let answer = rest.handle.run(caller.clone(), recipe).await.map_err(Problem::of_write)?;
+        let answer = rest
+            .handle
+            .run(caller.clone(), recipe)
+            .await
+            .map_err(Problem::of_write)?;
         if answer.1 != LatchOutcome::PartiesRemain {
             return Ok(answer);
         }
@@ -119,20 +136,47 @@ pub(crate) async fn set(
     Call(caller, latch): Call,
     Json(request): Json<LatchRequest>,
 ) -> Result<Response, Problem> {
-    let count = request.count.filter(|count| (1..=LATCH_COUNT_MAX).contains(count));
-    let count = count.ok_or_else(|| Problem::invalid(format!("count must be between 1 and {LATCH_COUNT_MAX}")))?;
+    let count = request
+        .count
+        .filter(|count| (1..=LATCH_COUNT_MAX).contains(count));
+    let count = count.ok_or_else(|| {
+        Problem::invalid(format!("count must be between 1 and {LATCH_COUNT_MAX}"))
+    })?;
     let parties = latch.meta();
     rest.check_lines(&caller, once(&parties))?;
-    let recipe = SetLatch { key: key(&latch), parties, count };
+    let recipe = SetLatch {
+        key: key(&latch),
+        parties,
+        count,
+    };
     match run_to_end(&rest, caller.0, recipe.clone(), recipe).await? {
-        (revision, LatchOutcome::Counted { remaining, count, is_changed }) => {
-            let status = if is_changed { StatusCode::CREATED } else { StatusCode::OK };
-            Ok(reply(status, revision, [], &Latch::of(&latch, remaining, count, revision)))
+        (
+            revision,
+            LatchOutcome::Counted {
+                remaining,
+                count,
+                is_changed,
+            },
+        ) => {
+            let status = if is_changed {
+                StatusCode::CREATED
+            } else {
+                StatusCode::OK
+            };
+            Ok(reply(
+                status,
+                revision,
+                [],
+                &Latch::of(&latch, remaining, count, revision),
+            ))
         }
-        (_, LatchOutcome::Mismatch { count }) => {
-            Err(Problem::new(Kind::BarrierMismatch, format!("{}: the initial count is {count}", latch.name)))
+        (_, LatchOutcome::Mismatch { count }) => Err(Problem::new(
+            Kind::BarrierMismatch,
+            format!("{}: the initial count is {count}", latch.name),
+        )),
+        (_, LatchOutcome::Missing | LatchOutcome::PartiesRemain) => {
+            unreachable!("the latch was just set up")
         }
-        (_, LatchOutcome::Missing | LatchOutcome::PartiesRemain) => unreachable!("the latch was just set up"),
     }
 }
 
@@ -155,10 +199,29 @@ pub(crate) async fn count_down(
 ) -> Result<Response, Problem> {
     request.by.as_deref().map_or(Ok(()), check_name)?;
     let by = request.by.map(Bytes::from);
-    let recipe = CountDown { key: key(&latch), parties: latch.meta(), by };
-    match rest.handle.run(caller.0, recipe).await.map_err(Problem::of_write)? {
-        (revision, LatchOutcome::Counted { remaining, count, is_changed }) => {
-            let state = Latch { counted: Some(is_changed), ..Latch::of(&latch, remaining, count, revision) };
+    let recipe = CountDown {
+        key: key(&latch),
+        parties: latch.meta(),
+        by,
+    };
+    match rest
+        .handle
+        .run(caller.0, recipe)
+        .await
+        .map_err(Problem::of_write)?
+    {
+        (
+            revision,
+            LatchOutcome::Counted {
+                remaining,
+                count,
+                is_changed,
+            },
+        ) => {
+            let state = Latch {
+                counted: Some(is_changed),
+                ..Latch::of(&latch, remaining, count, revision)
+            };
             Ok(reply(StatusCode::OK, revision, [], &state))
         }
         (_, LatchOutcome::Missing | LatchOutcome::PartiesRemain) => Err(missing(&latch.name)),
@@ -190,13 +253,30 @@ pub(crate) async fn show(
     let wait = wait::in_query(&mut query)?;
     query.finish()?;
     let mut seen = (None, rest.handle.revision());
-    let open = rest.handle.wait_until(&caller, KeyRange::Single(key(&latch)), wait, |keys| {
-        seen = (keys.first_created().and_then(|kv| recipes::sync::remaining(&kv.value)), keys.revision());
-        seen.0.is_none_or(|(remaining, _)| remaining == 0).then_some(())
-    });
-    rest.unless_stopping(open).await?.map_err(Problem::of_read)?;
-    let (Some((remaining, count)), revision) = seen else { return Err(missing(&latch.name)) };
-    Ok(reply(StatusCode::OK, revision, [], &Latch::of(&latch, remaining, count, revision)))
+    let open = rest
+        .handle
+        .wait_until(&caller, KeyRange::Single(key(&latch)), wait, |keys| {
+            seen = (
+                keys.first_created()
+                    .and_then(|kv| recipes::sync::remaining(&kv.value)),
+                keys.revision(),
+            );
+            seen.0
+                .is_none_or(|(remaining, _)| remaining == 0)
+                .then_some(())
+        });
+    rest.unless_stopping(open)
+        .await?
+        .map_err(Problem::of_read)?;
+    let (Some((remaining, count)), revision) = seen else {
+        return Err(missing(&latch.name));
+    };
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [],
+        &Latch::of(&latch, remaining, count, revision),
+    ))
 }
 
 /// Deletes a latch. Waiting clients get `not-found`. A repetition is safe.
@@ -208,11 +288,21 @@ pub(crate) async fn show(
     params(("name" = String, Path, description = "Its name", example = "start"), IfLock),
     responses((status = 204, description = "The latch does not exist"))
 )]
-pub(crate) async fn drop_latch(Guarded(rest): Guarded, Call(caller, latch): Call) -> Result<Response, Problem> {
+pub(crate) async fn drop_latch(
+    Guarded(rest): Guarded,
+    Call(caller, latch): Call,
+) -> Result<Response, Problem> {
     let parties = latch.meta();
     rest.check_lines(&caller, once(&parties))?;
-    let first = DropLatch { key: key(&latch), parties, is_continued: false };
-    let further = DropLatch { is_continued: true, ..first.clone() };
+    let first = DropLatch {
+        key: key(&latch),
+        parties,
+        is_continued: false,
+    };
+    let further = DropLatch {
+        is_continued: true,
+        ..first.clone()
+    };
     run_to_end(&rest, caller.0, first, further).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

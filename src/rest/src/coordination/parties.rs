@@ -1,4 +1,5 @@
-//! Documents and reads that double and cyclic barriers share. `double_barriers` and `cyclic_barriers` have the operations of parties.
+//! Documents and reads that double and cyclic barriers share. `double_barriers` and
+//! `cyclic_barriers` have the operations of parties.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -55,9 +56,11 @@ pub(crate) struct Party {
     pub(crate) generation: u64,
     /// Number of parties of the round.
     pub(crate) parties: u64,
-    /// Number of parties that have arrived. In state `leaving`: number of parties that have not left.
+    /// Number of parties that have arrived. In state `leaving`: number of parties that have not
+    /// left.
     pub(crate) arrived: usize,
-    /// Session of the party. Absent if this request opened the session, and it has ended with the round.
+    /// Session of the party. Absent if this request opened the session, and it has ended with the
+    /// round.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) session: Option<String>,
     /// Lifetime of the session.
@@ -85,7 +88,8 @@ pub(crate) struct PartyBarrier {
     pub(crate) named: Named,
     /// State of the current round.
     pub(crate) state: Phase,
-    /// Number of the current round, counted from 1. For a double barrier without parties: the last round, or 0.
+    /// Number of the current round, counted from 1. For a double barrier without parties: the last
+    /// round, or 0.
     pub(crate) generation: u64,
     /// Number of parties of the round. Absent while no party has arrived.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -108,8 +112,22 @@ pub(crate) struct PartyBarrierState {
     pub(crate) sessions: Vec<String>,
 }
 
-list_of!(list_double, "/double-barriers", "listDoubleBarriers", "barriers", DoubleBarriers, PartyBarrier);
-list_of!(list_cyclic, "/cyclic-barriers", "listCyclicBarriers", "barriers", CyclicBarriers, PartyBarrier);
+list_of!(
+    list_double,
+    "/double-barriers",
+    "listDoubleBarriers",
+    "barriers",
+    DoubleBarriers,
+    PartyBarrier
+);
+list_of!(
+    list_cyclic,
+    "/cyclic-barriers",
+    "listCyclicBarriers",
+    "barriers",
+    CyclicBarriers,
+    PartyBarrier
+);
 
 /// Shows a double barrier and its parties.
 #[utoipa::path(
@@ -120,7 +138,10 @@ list_of!(list_cyclic, "/cyclic-barriers", "listCyclicBarriers", "barriers", Cycl
     params(("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "stage")),
     responses((status = 200, description = "The barrier, with or without parties", body = PartyBarrierState))
 )]
-pub(crate) async fn show_double(State(rest): State<Rest>, Call(caller, barrier): Call) -> Result<Response, Problem> {
+pub(crate) async fn show_double(
+    State(rest): State<Rest>,
+    Call(caller, barrier): Call,
+) -> Result<Response, Problem> {
     show(&rest, &caller, &barrier).await
 }
 
@@ -133,40 +154,66 @@ pub(crate) async fn show_double(State(rest): State<Rest>, Call(caller, barrier):
     params(("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "step")),
     responses((status = 200, description = "The barrier, with or without parties", body = PartyBarrierState))
 )]
-pub(crate) async fn show_cyclic(State(rest): State<Rest>, Call(caller, barrier): Call) -> Result<Response, Problem> {
+pub(crate) async fn show_cyclic(
+    State(rest): State<Rest>,
+    Call(caller, barrier): Call,
+) -> Result<Response, Problem> {
     show(&rest, &caller, &barrier).await
 }
 
 async fn show(rest: &Rest, caller: &Identity, barrier: &Resource) -> Result<Response, Problem> {
     let line = by_creation(&parties_of(barrier)).with_limit(SESSIONS_MAX);
-    let read = rest.handle.range(caller, line).await.map_err(Problem::of_read)?;
-    let found =
-        PartyBarrier::of(rest.at(caller, read.revision), barrier, read.count).await.map_err(Problem::of_read)?;
-    let state = PartyBarrierState { barrier: found, sessions: read.kvs.iter().map(session_of).collect() };
+    let read = rest
+        .handle
+        .range(caller, line)
+        .await
+        .map_err(Problem::of_read)?;
+    let found = PartyBarrier::of(rest.at(caller, read.revision), barrier, read.count)
+        .await
+        .map_err(Problem::of_read)?;
+    let state = PartyBarrierState {
+        barrier: found,
+        sessions: read.kvs.iter().map(session_of).collect(),
+    };
     Ok(reply(StatusCode::OK, read.revision, [], &state))
 }
 
 /// Prefix of the keys of a barrier's parties. The rest of each key is the session.
 pub(crate) fn parties_of(barrier: &Resource) -> Bytes {
-    let folder = if barrier.kind == ResourceKind::DoubleBarriers { "/waiters/" } else { "/parties/" };
+    let folder = if barrier.kind == ResourceKind::DoubleBarriers {
+        "/waiters/"
+    } else {
+        "/parties/"
+    };
     (barrier.etcd_name() + folder).into()
 }
 
 /// Checks the number of parties in a request.
 pub(crate) fn check_parties(parties: Option<u32>) -> Result<u32, Problem> {
     let parties = parties.filter(|parties| *parties > 0);
-    parties.ok_or_else(|| Problem::invalid("parties must be at least 1: the number of parties of a round"))
+    parties.ok_or_else(|| {
+        Problem::invalid("parties must be at least 1: the number of parties of a round")
+    })
 }
 
 /// The problem of a party that is gone.
 pub(crate) fn lost(barrier: &Resource) -> Problem {
-    let detail = format!("{}: the session ended during the wait, or the party was withdrawn", barrier.name);
+    let detail = format!(
+        "{}: the session ended during the wait, or the party was withdrawn",
+        barrier.name
+    );
     Problem::new(Kind::ClaimLost, detail)
 }
 
 /// The problem of a party that expects another number of parties than the others.
 pub(crate) fn mismatch(barrier: &Resource, parties: u64) -> Problem {
-    Problem::new(Kind::BarrierMismatch, format!("{}: the other parties expect {parties} parties", barrier.name))
+    Problem::new(
+        Kind::BarrierMismatch,
+        format!(
+            "{}: the other parties expect {parties} parties",
+            barrier.name
+        ),
+    )
 }
 
 impl Party {
@@ -179,7 +226,12 @@ impl Party {
         round: RoundState,
         revision: Revision,
     ) -> Response {
-        let RoundState { state, generation, parties, arrived } = round;
+        let RoundState {
+            state,
+            generation,
+            parties,
+            arrived,
+        } = round;
         let party = Self {
             barrier: barrier.name.clone(),
             state,
@@ -187,14 +239,21 @@ impl Party {
             parties,
             arrived,
             session: session.map(|lease| SessionId::of(lease).to_string()),
-            life: session.map(|lease| Lifetime::of_named(rest, caller, lease)).unwrap_or_default(),
+            life: session
+                .map(|lease| Lifetime::of_named(rest, caller, lease))
+                .unwrap_or_default(),
             resource: barrier.url(),
             revision: revision.get(),
         };
         if state == Phase::Ready {
             return reply(StatusCode::OK, revision, [], &party);
         }
-        reply(StatusCode::ACCEPTED, revision, [(RETRY_AFTER, QUEUED_RETRY_AFTER_S.to_owned())], &party)
+        reply(
+            StatusCode::ACCEPTED,
+            revision,
+            [(RETRY_AFTER, QUEUED_RETRY_AFTER_S.to_owned())],
+            &party,
+        )
     }
 }
 
@@ -209,7 +268,9 @@ impl PartyBarrier {
             (round.generation, round.count, ready.is_some())
         } else {
             let known = at.key(part("/generation")).await?;
-            let (generation, parties) = known.and_then(|kv| sync::cycle(&kv.value)).unwrap_or((1, 0));
+            let (generation, parties) = known
+                .and_then(|kv| sync::cycle(&kv.value))
+                .unwrap_or((1, 0));
             (generation, parties, false)
         };
         let state = match (arrived, is_ready) {
@@ -218,7 +279,14 @@ impl PartyBarrier {
             (_, true) => Phase::Ready,
         };
         let parties = Some(parties).filter(|parties| *parties > 0 && arrived > 0);
-        Ok(Self { named: barrier.named(), state, generation, parties, arrived, revision: at.revision.get() })
+        Ok(Self {
+            named: barrier.named(),
+            state,
+            generation,
+            parties,
+            arrived,
+            revision: at.revision.get(),
+        })
     }
 }
 

@@ -1,6 +1,8 @@
-//! Work queues. A consumer takes messages in order, each on loan, and settles them. Delivery is at least once.
+//! Work queues. A consumer takes messages in order, each on loan, and settles them. Delivery is at
+//! least once.
 //!
-//! The id of a loan is `<message>.<token>`. Because of the token, a consumer that lost its loan cannot settle the next loan of the message.
+//! The id of a loan is `<message>.<token>`. Because of the token, a consumer that lost its loan
+//! cannot settle the next loan of the message.
 
 use std::time::Duration;
 
@@ -45,8 +47,8 @@ const LEASE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"max_attempts": 5}))]
 pub(crate) struct QueueRequest {
-    /// Maximum number of deliveries of a message. After that it becomes a dead letter, in the queue with this name and `.dead` at the end. Default:
-    /// no limit.
+    /// Maximum number of deliveries of a message. After that it becomes a dead letter, in the queue
+    /// with this name and `.dead` at the end. Default: no limit.
     pub(crate) max_attempts: Option<u32>,
 }
 
@@ -87,12 +89,13 @@ pub(crate) struct SentMessage {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"ttl": "60s"}))]
 pub(crate) struct TakeRequest {
-    /// Duration of the loan without a keepalive: `1s` to `168h`, raised to whole seconds and to the shortest TTL of a session. The loan gets a
-    /// session of its own, which ends with it.
+    /// Duration of the loan without a keepalive: `1s` to `168h`, raised to whole seconds and to the
+    /// shortest TTL of a session. The loan gets a session of its own, which ends with it.
     pub(crate) ttl: Option<Span>,
     /// An open session, as an alternative to `ttl`. The loan ends with the session at the latest.
     pub(crate) session: Option<String>,
-    /// Longest wait for a message: up to `10m`. Default `0s`. The wait does not keep the session alive.
+    /// Longest wait for a message: up to `10m`. Default `0s`. The wait does not keep the session
+    /// alive.
     pub(crate) wait: Option<Span>,
 }
 
@@ -113,7 +116,8 @@ pub(crate) struct Loan {
     /// Number of deliveries of the message, this one included.
     #[schema(examples(1))]
     pub(crate) attempt: u64,
-    /// Fencing token. It rises with every loan of the message. Send it to the systems that the work changes, which must refuse lower tokens.
+    /// Fencing token. It rises with every loan of the message. Send it to the systems that the work
+    /// changes, which must refuse lower tokens.
     #[schema(examples(1845))]
     pub(crate) token: i64,
     /// Session of the loan. Its keepalives extend the loan.
@@ -131,7 +135,8 @@ pub(crate) struct Loan {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"delay": "10s"}))]
 pub(crate) struct NackRequest {
-    /// Delay before the next delivery: `1s` to `168h`, raised to whole seconds and to the shortest TTL of a session. Default: no delay.
+    /// Delay before the next delivery: `1s` to `168h`, raised to whole seconds and to the shortest
+    /// TTL of a session. Default: no delay.
     pub(crate) delay: Option<Span>,
 }
 
@@ -191,8 +196,15 @@ pub(crate) async fn set(
     match request.max_attempts {
         Some(0) => return Err(Problem::invalid("max_attempts must be at least 1")),
         Some(attempts) => {
-            let put = PutRequest { key, value: attempts.to_string().into(), ..PutRequest::default() };
-            rest.handle.put(caller.identity(), put).await.map_err(Problem::of_write)?;
+            let put = PutRequest {
+                key,
+                value: attempts.to_string().into(),
+                ..PutRequest::default()
+            };
+            rest.handle
+                .put(caller.identity(), put)
+                .await
+                .map_err(Problem::of_write)?;
         }
         None => {
             rest.handle
@@ -213,23 +225,35 @@ pub(crate) async fn set(
     params(("name" = String, Path, description = "Its name", example = "jobs")),
     responses((status = 200, description = "The queue, with or without messages", body = QueueState))
 )]
-pub(crate) async fn show(State(rest): State<Rest>, Call(caller, queue): Call) -> Result<Response, Problem> {
+pub(crate) async fn show(
+    State(rest): State<Rest>,
+    Call(caller, queue): Call,
+) -> Result<Response, Problem> {
     state(&rest, &caller, &queue).await
 }
 
 async fn state(rest: &Rest, caller: &Identity, queue: &Resource) -> Result<Response, Problem> {
-    rest.handle.confirm_reads().await.map_err(Problem::of_read)?;
+    rest.handle
+        .confirm_reads()
+        .await
+        .map_err(Problem::of_read)?;
     let revision = rest.handle.revision();
-    let state = QueueState::of(rest.at(caller, revision), queue).await.map_err(Problem::of_read)?;
+    let state = QueueState::of(rest.at(caller, revision), queue)
+        .await
+        .map_err(Problem::of_read)?;
     Ok(reply(StatusCode::OK, revision, [], &state))
 }
 
 impl QueueState {
     async fn of(at: ReadAt<'_>, queue: &Resource) -> Result<Self, node::Error> {
         let parts = Parts::of(queue);
-        let meta = at.range(RangeRequest::new(KeyRange::prefix(queue.meta()))).await?.kvs;
+        let meta = at
+            .range(RangeRequest::new(KeyRange::prefix(queue.meta())))
+            .await?
+            .kvs;
         let holds = meta.iter().filter(|kv| kv.key.starts_with(&parts.holds));
-        let (delayed, on_loan): (Vec<_>, Vec<_>) = holds.partition(|kv| recipes::sync::is_delay(&kv.value));
+        let (delayed, on_loan): (Vec<_>, Vec<_>) =
+            holds.partition(|kv| recipes::sync::is_delay(&kv.value));
         let setting = meta.iter().find(|kv| kv.key == parts.attempts_max);
         Ok(Self {
             named: queue.named(),
@@ -249,7 +273,8 @@ impl Item for QueueState {
     }
 }
 
-/// Sends a message: the bytes of the body. A repetition without an `Idempotency-Key` sends a second message.
+/// Sends a message: the bytes of the body. A repetition without an `Idempotency-Key` sends a second
+/// message.
 #[utoipa::path(
     post,
     path = "/queues/{name}/messages",
@@ -277,10 +302,24 @@ pub(crate) async fn send(
     let delay = query.span("delay")?;
     query.finish()?;
     let delay = delay_lease(&rest, delay)?;
-    let value = body::read(body, rest.handle.config().request_bytes_max, Kind::ValueTooLarge).await?;
-    let Parts { messages, holds, .. } = Parts::of(&queue);
+    let value = body::read(
+        body,
+        rest.handle.config().request_bytes_max,
+        Kind::ValueTooLarge,
+    )
+    .await?;
+    let Parts {
+        messages, holds, ..
+    } = Parts::of(&queue);
     let is_full = rest.handle.queues().is_full(&messages);
-    if is_full && rest.handle.answered_before(caller.identity()).await.map_err(Problem::of_write)?.is_none() {
+    if is_full
+        && rest
+            .handle
+            .answered_before(caller.identity())
+            .await
+            .map_err(Problem::of_write)?
+            .is_none()
+    {
         let detail = format!(
             "{}: the queue has {MESSAGES_MAX} messages, where each KiB counts as another one; consumers have to settle some first",
             queue.name
@@ -288,10 +327,27 @@ pub(crate) async fn send(
         return Err(Problem::new(Kind::QueueFull, detail));
     }
     let id_at = messages.len();
-    let send = Send { messages, holds, value, delay };
-    let (revision, message) = rest.handle.run(caller.0, send).await.map_err(Problem::of_write)?;
+    let send = Send {
+        messages,
+        holds,
+        value,
+        delay,
+    };
+    let (revision, message) = rest
+        .handle
+        .run(caller.0, send)
+        .await
+        .map_err(Problem::of_write)?;
     let message = String::from_utf8_lossy(&message[id_at..]).into_owned();
-    Ok(reply(StatusCode::CREATED, revision, [], &SentMessage { message, revision: revision.get() }))
+    Ok(reply(
+        StatusCode::CREATED,
+        revision,
+        [],
+        &SentMessage {
+            message,
+            revision: revision.get(),
+        },
+    ))
 }
 
 fn delay_lease(rest: &Rest, delay: Option<Span>) -> Result<Option<recipes::OpenSession>, Problem> {
@@ -300,7 +356,8 @@ fn delay_lease(rest: &Rest, delay: Option<Span>) -> Result<Option<recipes::OpenS
     lease.map(Some).map_err(Problem::of_write)
 }
 
-/// Takes the oldest available message on loan. If the consumer disconnects before the answer, the message is available again.
+/// Takes the oldest available message on loan. If the consumer disconnects before the answer, the
+/// message is available again.
 #[utoipa::path(
     post,
     path = "/queues/{name}/claims",
@@ -321,20 +378,39 @@ pub(crate) async fn take(
 ) -> Result<Response, Problem> {
     let wait = wait::in_body(request.wait)?;
     let session = loan_session(&rest, &queue.namespace, request.session, request.ttl).await?;
-    let Parts { messages, holds, dead, attempts_max } = Parts::of(&queue);
+    let Parts {
+        messages,
+        holds,
+        dead,
+        attempts_max,
+    } = Parts::of(&queue);
     let id_at = messages.len();
-    let take = Take { messages, holds, dead, attempts_max, session: session.clone() };
-    let taken = rest.unless_stopping(rest.handle.queues().take(caller.0, take, wait)).await?;
+    let take = Take {
+        messages,
+        holds,
+        dead,
+        attempts_max,
+        session: session.clone(),
+    };
+    let taken = rest
+        .unless_stopping(rest.handle.queues().take(caller.0, take, wait))
+        .await?;
     let (revision, outcome) = taken.map_err(|error| match error {
         node::Error::Rejected(Rejection::RequestTooLarge) => {
-            let detail =
-                format!("{}: the queue has too many messages to take one; delete some of its keys", queue.name);
+            let detail = format!(
+                "{}: the queue has too many messages to take one; delete some of its keys",
+                queue.name
+            );
             Problem::new(Kind::QueueFull, detail)
         }
         error => Problem::of_write(error),
     })?;
     match outcome {
-        TakeOutcome::Taken { message, hold, attempt } => {
+        TakeOutcome::Taken {
+            message,
+            hold,
+            attempt,
+        } => {
             let shown = RequestedEncoding::Auto.show(&message.value);
             let name = String::from_utf8_lossy(&message.key[id_at..]).into_owned();
             let loan = Loan {
@@ -348,8 +424,17 @@ pub(crate) async fn take(
                 life: Lifetime::of_key(&rest, &hold),
                 revision: revision.get(),
             };
-            let location = format!("{}/claims/{}", queue.url(), crate::request::url::escape_in_path(&loan.claim));
-            Ok(reply(StatusCode::CREATED, revision, [(LOCATION, location)], &loan))
+            let location = format!(
+                "{}/claims/{}",
+                queue.url(),
+                crate::request::url::escape_in_path(&loan.claim)
+            );
+            Ok(reply(
+                StatusCode::CREATED,
+                revision,
+                [(LOCATION, location)],
+                &loan,
+            ))
         }
         TakeOutcome::Empty { .. } => Ok(StatusCode::NO_CONTENT.into_response()),
         TakeOutcome::NoSession(why) => Err(wait::absent(&session, why)),
@@ -372,14 +457,21 @@ async fn loan_session(
         (Some(id), None) => open_session(rest, namespace, SessionId::parse(&id)?).await?,
         (None, Some(ttl)) => {
             ttl.within("ttl", Duration::from_secs(1), LEASE_MAX)?;
-            SessionRequest { ttl: Some(ttl), ..SessionRequest::default() }.with_claim(namespace)?
+            SessionRequest {
+                ttl: Some(ttl),
+                ..SessionRequest::default()
+            }
+            .with_claim(namespace)?
         }
         (None, None) => {
             let detail = "send ttl, the duration of the loan without a keepalive, such as \"60s\"; or send session";
             return Err(Problem::invalid(detail));
         }
     };
-    rest.handle.sessions().of_request(loan_session).map_err(Problem::of_write)
+    rest.handle
+        .sessions()
+        .of_request(loan_session)
+        .map_err(Problem::of_write)
 }
 
 /// Acknowledges a message, which removes it from the queue.
@@ -397,7 +489,10 @@ async fn loan_session(
         (status = 404, description = "`claim-not-found`: the loan has ended; the message was settled, or is available again"),
     )
 )]
-pub(crate) async fn ack(State(rest): State<Rest>, Call(caller, loan): Call<LoanPath>) -> Result<Response, Problem> {
+pub(crate) async fn ack(
+    State(rest): State<Rest>,
+    Call(caller, loan): Call<LoanPath>,
+) -> Result<Response, Problem> {
     settle(&rest, caller, loan, Verdict::Done).await
 }
 
@@ -426,15 +521,34 @@ pub(crate) async fn nack(
     settle(&rest, caller, loan, Verdict::Return { delay }).await
 }
 
-async fn settle(rest: &Rest, caller: Caller, loan: LoanPath, verdict: Verdict) -> Result<Response, Problem> {
-    let LoanPath { resource: queue, message, token } = loan;
+async fn settle(
+    rest: &Rest,
+    caller: Caller,
+    loan: LoanPath,
+    verdict: Verdict,
+) -> Result<Response, Problem> {
+    let LoanPath {
+        resource: queue,
+        message,
+        token,
+    } = loan;
     let parts = Parts::of(&queue);
-    let settle = Settle { message: parts.message(&message), hold: parts.hold(&message), token, verdict };
-    let (_, outcome): (Revision, _) = rest.handle.run(caller.0, settle).await.map_err(Problem::of_write)?;
+    let settle = Settle {
+        message: parts.message(&message),
+        hold: parts.hold(&message),
+        token,
+        verdict,
+    };
+    let (_, outcome): (Revision, _) = rest
+        .handle
+        .run(caller.0, settle)
+        .await
+        .map_err(Problem::of_write)?;
     match outcome {
         SettleOutcome::Settled => Ok(StatusCode::NO_CONTENT.into_response()),
-        SettleOutcome::Lost => {
-            Err(Problem::new(Kind::ClaimNotFound, format!("{}: there is no such loan of {message}", queue.name)))
-        }
+        SettleOutcome::Lost => Err(Problem::new(
+            Kind::ClaimNotFound,
+            format!("{}: there is no such loan of {message}", queue.name),
+        )),
     }
 }

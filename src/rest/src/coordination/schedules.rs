@@ -1,6 +1,7 @@
 //! Schedules: whenever one is due, a message goes to a queue, and a worker takes it there.
 //!
-//! The leader of the cluster sends the messages (`node`). This file only checks, stores and shows schedules.
+//! The leader of the cluster sends the messages (`node`). This file only checks, stores and shows
+//! schedules.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -32,13 +33,15 @@ const TIME_ZONE_DEFAULT: &str = "UTC";
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"cron": "0 3 * * *"}))]
 pub(crate) struct ScheduleRequest {
-    /// Required: due times in the five fields of crontab(5): minute, hour, day of month, month, day of week.
+    /// Required: due times in the five fields of crontab(5): minute, hour, day of month, month, day
+    /// of week.
     pub(crate) cron: Option<String>,
     /// IANA name of the time zone, such as `Europe/Berlin`. Default `UTC`.
     pub(crate) time_zone: Option<String>,
     /// Queue for the messages. Default: the queue with the name of the schedule.
     pub(crate) queue: Option<String>,
-    /// Whether the schedule is paused. It skips the due times of a pause. Without this field the state stays as it is.
+    /// Whether the schedule is paused. It skips the due times of a pause. Without this field the
+    /// state stays as it is.
     pub(crate) paused: Option<bool>,
 }
 
@@ -64,7 +67,8 @@ pub(crate) struct Schedule {
     pub(crate) next_at: Option<Timestamp>,
     /// Due time of the last message; null before the first message.
     pub(crate) last_at: Option<Timestamp>,
-    /// Number of skipped messages, because the previous one was still in the queue or with a worker.
+    /// Number of skipped messages, because the previous one was still in the queue or with a
+    /// worker.
     pub(crate) skipped: u64,
     /// Store revision of this answer.
     pub(crate) revision: i64,
@@ -77,7 +81,9 @@ impl Schedule {
             cron: known.cron,
             time_zone: known.time_zone,
             paused: known.paused,
-            queue: percent_decode_str(&known.queue).decode_utf8_lossy().into_owned(),
+            queue: percent_decode_str(&known.queue)
+                .decode_utf8_lossy()
+                .into_owned(),
             next_at: known.next_at_ms.and_then(Timestamp::of_ms),
             last_at: known.last_at_ms.and_then(Timestamp::of_ms),
             skipped: known.skipped,
@@ -89,17 +95,29 @@ impl Schedule {
 impl Item for Schedule {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
         let known = at.key(resource.etcd_name().into()).await?;
-        Ok(known.and_then(|kv| sync::Schedule::read(&kv.value)).map(|known| Self::of(&resource, known, at.revision)))
+        Ok(known
+            .and_then(|kv| sync::Schedule::read(&kv.value))
+            .map(|known| Self::of(&resource, known, at.revision)))
     }
 }
 
-list_of!(list, "/schedules", "listSchedules", "schedules", Schedules, Schedule);
+list_of!(
+    list,
+    "/schedules",
+    "listSchedules",
+    "schedules",
+    Schedules,
+    Schedule
+);
 
-/// Sets up or changes a schedule. All replicas of a service may send the same request at their start: the same times do not change `next_at`.
+/// Sets up or changes a schedule. All replicas of a service may send the same request at their
+/// start: the same times do not change `next_at`.
 ///
-/// At each due time a message goes to the queue. Its value is the due time. While a message is in the queue or with a worker, the schedule skips
-/// further messages and counts them in `skipped`. If the change to daylight saving time skips a local time, the message comes at the change. If a
-/// local time occurs twice, the message comes the first time. If the hour field begins with `*`, it comes at every matching time of the clock.
+/// At each due time a message goes to the queue. Its value is the due time. While a message is in
+/// the queue or with a worker, the schedule skips further messages and counts them in `skipped`. If
+/// the change to daylight saving time skips a local time, the message comes at the change. If a
+/// local time occurs twice, the message comes the first time. If the hour field begins with `*`, it
+/// comes at every matching time of the clock.
 #[utoipa::path(
     put,
     path = "/schedules/{name}",
@@ -117,20 +135,50 @@ pub(crate) async fn set(
     Call(caller, schedule): Call,
     Json(request): Json<ScheduleRequest>,
 ) -> Result<Response, Problem> {
-    let ScheduleRequest { cron, time_zone, queue, paused } = request;
+    let ScheduleRequest {
+        cron,
+        time_zone,
+        queue,
+        paused,
+    } = request;
     let refusal = |error: CronError| Problem::invalid(error.to_string());
     let cron = cron.ok_or_else(|| refusal(CronError::Fields))?;
     let time_zone = time_zone.unwrap_or_else(|| TIME_ZONE_DEFAULT.to_owned());
-    let next_at_ms = Cron::parse(&cron, &time_zone).map_err(refusal)?.next(rest.handle.wall_clock_ms());
+    let next_at_ms = Cron::parse(&cron, &time_zone)
+        .map_err(refusal)?
+        .next(rest.handle.wall_clock_ms());
     let next_at_ms = next_at_ms.ok_or_else(|| refusal(CronError::Never))?;
     let queue = queue.unwrap_or_else(|| schedule.name.clone());
-    let queue = escape(&Resource::new(schedule.namespace.clone(), ResourceKind::Queues, &queue)?.name);
-    let timetable = Some(Timetable { cron, time_zone, queue, paused, next_at_ms });
-    let set = SetSchedule { key: schedule.etcd_name().into(), timetable };
-    let (revision, outcome) = rest.handle.run(caller.0, set).await.map_err(Problem::of_write)?;
-    let status = if outcome.is_new { StatusCode::CREATED } else { StatusCode::OK };
+    let queue =
+        escape(&Resource::new(schedule.namespace.clone(), ResourceKind::Queues, &queue)?.name);
+    let timetable = Some(Timetable {
+        cron,
+        time_zone,
+        queue,
+        paused,
+        next_at_ms,
+    });
+    let set = SetSchedule {
+        key: schedule.etcd_name().into(),
+        timetable,
+    };
+    let (revision, outcome) = rest
+        .handle
+        .run(caller.0, set)
+        .await
+        .map_err(Problem::of_write)?;
+    let status = if outcome.is_new {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
+    };
     let known = outcome.schedule.expect("the schedule was just set");
-    Ok(reply(status, revision, [], &Schedule::of(&schedule, known, revision)))
+    Ok(reply(
+        status,
+        revision,
+        [],
+        &Schedule::of(&schedule, known, revision),
+    ))
 }
 
 /// Shows a schedule.
@@ -145,13 +193,33 @@ pub(crate) async fn set(
         (status = 404, description = "`not-found`"),
     )
 )]
-pub(crate) async fn show(State(rest): State<Rest>, Call(caller, schedule): Call) -> Result<Response, Problem> {
+pub(crate) async fn show(
+    State(rest): State<Rest>,
+    Call(caller, schedule): Call,
+) -> Result<Response, Problem> {
     let range = RangeRequest::new(KeyRange::Single(schedule.etcd_name().into()));
-    let read = rest.handle.range(&caller, range).await.map_err(Problem::of_read)?;
-    let known = read.kvs.first().and_then(|kv| sync::Schedule::read(&kv.value)).ok_or_else(|| {
-        Problem::new(Kind::NotFound, format!("there is no schedule {}", schedule.name)).seen_at(read.revision)
-    })?;
-    Ok(reply(StatusCode::OK, read.revision, [], &Schedule::of(&schedule, known, read.revision)))
+    let read = rest
+        .handle
+        .range(&caller, range)
+        .await
+        .map_err(Problem::of_read)?;
+    let known = read
+        .kvs
+        .first()
+        .and_then(|kv| sync::Schedule::read(&kv.value))
+        .ok_or_else(|| {
+            Problem::new(
+                Kind::NotFound,
+                format!("there is no schedule {}", schedule.name),
+            )
+            .seen_at(read.revision)
+        })?;
+    Ok(reply(
+        StatusCode::OK,
+        read.revision,
+        [],
+        &Schedule::of(&schedule, known, read.revision),
+    ))
 }
 
 /// Deletes a schedule. Its message stays in the queue. A repetition is safe.
@@ -163,8 +231,17 @@ pub(crate) async fn show(State(rest): State<Rest>, Call(caller, schedule): Call)
     params(("name" = String, Path, description = "Its name", example = "nightly"), IfLock),
     responses((status = 204, description = "The schedule does not exist"))
 )]
-pub(crate) async fn delete(Guarded(rest): Guarded, Call(caller, schedule): Call) -> Result<Response, Problem> {
-    let set = SetSchedule { key: schedule.etcd_name().into(), timetable: None };
-    rest.handle.run(caller.0, set).await.map_err(Problem::of_write)?;
+pub(crate) async fn delete(
+    Guarded(rest): Guarded,
+    Call(caller, schedule): Call,
+) -> Result<Response, Problem> {
+    let set = SetSchedule {
+        key: schedule.etcd_name().into(),
+        timetable: None,
+    };
+    rest.handle
+        .run(caller.0, set)
+        .await
+        .map_err(Problem::of_write)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -75,12 +75,12 @@ pub(crate) struct Candidacy {
     pub(crate) election: String,
     /// State of the candidate.
     pub(crate) state: CandidateState,
-    /// Fencing token of a leader. It rises with every change of the leader. Send it to the systems that the leader changes, which must refuse lower
-    /// tokens.
+    /// Fencing token of a leader. It rises with every change of the leader. Send it to the systems
+    /// that the leader changes, which must refuse lower tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<i64>,
-    /// The same token with a signature (a compact JWS). Verify it with the keys at `/.well-known/jwks.json`. Only for a leader, from members with a
-    /// key.
+    /// The same token with a signature (a compact JWS). Verify it with the keys at
+    /// `/.well-known/jwks.json`. Only for a leader, from members with a key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token_jws: Option<String>,
     /// Place among the waiting candidates. 1 is the next leader.
@@ -112,15 +112,27 @@ pub(crate) enum CandidateState {
     Candidate,
 }
 
-/// The candidates of an election, from its keys at one revision: first the leader, then the waiting candidates in their order.
-pub(crate) fn ranking<'k>(election: &Resource, keys: impl Iterator<Item = &'k KeyValue>) -> Ranking {
+/// The candidates of an election, from its keys at one revision: first the leader, then the waiting
+/// candidates in their order.
+pub(crate) fn ranking<'k>(
+    election: &Resource,
+    keys: impl Iterator<Item = &'k KeyValue>,
+) -> Ranking {
     if election.kind == ResourceKind::PriorityElections {
         let keys: Vec<&KeyValue> = keys.collect();
-        return render(bytes_of(keys.iter().copied()), || Ranking::of(&election.prefix(), keys));
+        return render(bytes_of(keys.iter().copied()), || {
+            Ranking::of(&election.prefix(), keys)
+        });
     }
     let mut line: Vec<KeyValue> = keys.cloned().collect();
-    line.sort_by(|one, other| (one.create_revision, &one.key).cmp(&(other.create_revision, &other.key)));
-    Ranking { term: line.first().map(|leader| leader.create_revision), line, since_ms: None }
+    line.sort_by(|one, other| {
+        (one.create_revision, &one.key).cmp(&(other.create_revision, &other.key))
+    });
+    Ranking {
+        term: line.first().map(|leader| leader.create_revision),
+        line,
+        since_ms: None,
+    }
 }
 
 /// The waiting candidates.
@@ -130,35 +142,72 @@ pub(crate) fn waiting_candidates(ranking: &Ranking) -> &[KeyValue] {
 
 impl Candidate {
     /// The candidate with the key `kv`. The name of its session comes from the local store.
-    pub(crate) async fn of(rest: &Rest, caller: &Identity, election: &Resource, kv: &KeyValue) -> Self {
+    pub(crate) async fn of(
+        rest: &Rest,
+        caller: &Identity,
+        election: &Resource,
+        kv: &KeyValue,
+    ) -> Self {
         let (value, content_type, priority) = match election.kind {
             ResourceKind::PriorityElections => {
-                let sync::Candidate { value, content_type, priority } = sync::Candidate::read(&kv.value);
+                let sync::Candidate {
+                    value,
+                    content_type,
+                    priority,
+                } = sync::Candidate::read(&kv.value);
                 (value, content_type, Some(priority))
             }
             _ => (kv.value.clone(), None, None),
         };
-        let (session, shown) = (session_of(kv), RequestedEncoding::Auto.show(&value));
+        let session = session_of(kv);
+        let shown = RequestedEncoding::Auto.show(&value);
         let name = name_of_session(rest.latest(caller), &election.namespace, &session).await;
-        Self { session, name, value: shown.value, encoding: shown.encoding, content_type, priority }
+        Self {
+            session,
+            name,
+            value: shown.value,
+            encoding: shown.encoding,
+            content_type,
+            priority,
+        }
     }
 }
 
 impl Leader {
-    /// The leader. Its name and media type come from the local store, and are absent if that read fails.
+    /// The leader. Its name and media type come from the local store, and are absent if that read
+    /// fails.
     pub(crate) async fn of(at: ReadAt<'_>, election: &Resource, ranking: &Ranking) -> Option<Self> {
-        let ReadAt { rest, caller, revision } = at;
-        let (kv, token) = (ranking.line.first()?, ranking.term?);
+        let ReadAt {
+            rest,
+            caller,
+            revision,
+        } = at;
+        let kv = ranking.line.first()?;
+        let token = ranking.term?;
         let mut candidate = Candidate::of(rest, caller, election, kv).await;
         if election.kind == ResourceKind::Elections {
-            let about = rest.handle.elections().about(caller, &election.meta(), kv, revision).await.ok().flatten();
+            let about = rest
+                .handle
+                .elections()
+                .about(caller, &election.meta(), kv, revision)
+                .await
+                .ok()
+                .flatten();
             // Any client can write this record.
             let about = about.filter(|media_type| media_type.len() <= CONTENT_TYPE_BYTES_MAX);
-            candidate.content_type = about.map(|media_type| String::from_utf8_lossy(&media_type).into_owned());
+            candidate.content_type =
+                about.map(|media_type| String::from_utf8_lossy(&media_type).into_owned());
         }
-        let since = ranking.since_ms.or_else(|| rest.handle.locks().first_since(&election.prefix(), token));
+        let since = ranking
+            .since_ms
+            .or_else(|| rest.handle.locks().first_since(&election.prefix(), token));
         let since = since.and_then(Timestamp::of_ms);
-        Some(Self { candidate, token: token.get(), since, expires_in: None })
+        Some(Self {
+            candidate,
+            token: token.get(),
+            since,
+            expires_in: None,
+        })
     }
 
     /// The remaining lifetime of the leader's session.
@@ -174,15 +223,28 @@ impl Leader {
 
 impl Candidacy {
     /// The document of `claim` in `election`.
-    pub(crate) async fn of(rest: &Rest, caller: &Identity, election: &Resource, claim: &Claim) -> Self {
+    pub(crate) async fn of(
+        rest: &Rest,
+        caller: &Identity,
+        election: &Resource,
+        claim: &Claim,
+    ) -> Self {
         let leads = claim.is_held();
         Self {
             election: election.name.clone(),
-            state: if leads { CandidateState::Leader } else { CandidateState::Candidate },
+            state: if leads {
+                CandidateState::Leader
+            } else {
+                CandidateState::Candidate
+            },
             token: leads.then(|| claim.token.get()),
             token_jws: rest.signed_token(caller, election, claim, Mode::Exclusive),
             position: (!leads).then(|| claim.ahead()),
-            leader: if leads { None } else { leader_before(rest, caller, election, claim).await },
+            leader: if leads {
+                None
+            } else {
+                leader_before(rest, caller, election, claim).await
+            },
             session: SessionId::of(claim.lease).to_string(),
             life: Lifetime::of_named(rest, caller, claim.lease),
             etcd_key: String::from_utf8_lossy(&claim.key).into_owned(),
@@ -193,12 +255,23 @@ impl Candidacy {
 }
 
 /// The leader of an election with a waiting candidate.
-async fn leader_before(rest: &Rest, caller: &Identity, election: &Resource, claim: &Claim) -> Option<Leader> {
+async fn leader_before(
+    rest: &Rest,
+    caller: &Identity,
+    election: &Resource,
+    claim: &Claim,
+) -> Option<Leader> {
     let at = rest.at(caller, claim.revision);
     let ranking = if election.kind == ResourceKind::PriorityElections {
         // The leader's own key does not contain its term.
-        let leadership = at.key(Bytes::from(election.etcd_name() + "/leader")).await.ok()??;
-        let leader = at.key(election.claimable().record_key(leadership.lease)).await.ok()??;
+        let leadership = at
+            .key(Bytes::from(election.etcd_name() + "/leader"))
+            .await
+            .ok()??;
+        let leader = at
+            .key(election.claimable().record_key(leadership.lease))
+            .await
+            .ok()??;
         ranking(election, [&leadership, &leader].into_iter())
     } else {
         ranking(election, once(claim.holder.as_ref()?))

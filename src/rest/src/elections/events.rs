@@ -1,6 +1,7 @@
 //! The event stream of an election: its leader, the leader's value, and the waiting candidates.
 //!
-//! Each event comes from the keys of one revision, so an event never names a leader that did not lead. The absence of a leader is an event too.
+//! Each event comes from the keys of one revision, so an event never names a leader that did not
+//! lead. The absence of a leader is an event too.
 
 use axum::response::Response;
 use bytes::Bytes;
@@ -25,7 +26,8 @@ use crate::state::Rest;
 /// The changed list of waiting candidates.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Candidates {
-    /// Waiting candidates in the order in which they will lead; at most 1000 of them, and fewer if their values are large.
+    /// Waiting candidates in the order in which they will lead; at most 1000 of them, and fewer if
+    /// their values are large.
     pub(crate) candidates: Vec<Candidate>,
     /// Number of waiting candidates.
     pub(crate) waiting: usize,
@@ -41,11 +43,24 @@ pub(crate) struct NoLeader {
 }
 
 /// Streams the events of an election.
-pub(crate) async fn follow(election: Resource, subscription: Subscription) -> Result<Response, Problem> {
+pub(crate) async fn follow(
+    election: Resource,
+    subscription: Subscription,
+) -> Result<Response, Problem> {
     let caller = subscription.caller.clone();
-    let (prefix, front) = (election.prefix(), LineFront::default());
+    let prefix = election.prefix();
+    let front = LineFront::default();
     subscription
-        .stream(prefix, ElectionEvents { caller, election, front, leader: None, waiting: Waiting::default() })
+        .stream(
+            prefix,
+            ElectionEvents {
+                caller,
+                election,
+                front,
+                leader: None,
+                waiting: Waiting::default(),
+            },
+        )
         .await
 }
 
@@ -80,22 +95,53 @@ impl ElectionEvents {
             (ranking, count)
         } else {
             let front = self.front.first(keys, 1 + CANDIDATES_MAX);
-            (ranking(&self.election, front.into_iter()), keys.len().saturating_sub(1))
+            (
+                ranking(&self.election, front.into_iter()),
+                keys.len().saturating_sub(1),
+            )
         };
-        let shown = waiting_candidates(&ranking).iter().take(CANDIDATES_MAX).map(|kv| kv.key.clone()).collect();
+        let shown = waiting_candidates(&ranking)
+            .iter()
+            .take(CANDIDATES_MAX)
+            .map(|kv| kv.key.clone())
+            .collect();
         (ranking, Waiting { shown, count })
     }
 
-    async fn leader(&self, rest: &Rest, name: &'static str, ranking: &Ranking, revision: Revision) -> Frame {
+    async fn leader(
+        &self,
+        rest: &Rest,
+        name: &'static str,
+        ranking: &Ranking,
+        revision: Revision,
+    ) -> Frame {
         match Leader::of(rest.at(&self.caller, revision), &self.election, ranking).await {
             Some(leader) => Frame::event(name, &leader),
-            None => Frame::event("no-leader", &NoLeader { revision: revision.get() }),
+            None => Frame::event(
+                "no-leader",
+                &NoLeader {
+                    revision: revision.get(),
+                },
+            ),
         }
     }
 
-    async fn candidates(&self, rest: &Rest, ranking: &Ranking, waiting: usize, revision: Revision) -> Frame {
+    async fn candidates(
+        &self,
+        rest: &Rest,
+        ranking: &Ranking,
+        waiting: usize,
+        revision: Revision,
+    ) -> Frame {
         let candidates = candidates(rest, &self.caller, &self.election, ranking).await;
-        Frame::event("candidates", &Candidates { candidates, waiting, revision: revision.get() })
+        Frame::event(
+            "candidates",
+            &Candidates {
+                candidates,
+                waiting,
+                revision: revision.get(),
+            },
+        )
     }
 }
 
@@ -104,7 +150,11 @@ impl ResourceEvents for ElectionEvents {
         let (ranking, waiting) = self.rank(keys);
         (self.leader, self.waiting) = (about_leader(&ranking), waiting);
         let leader = self.leader(rest, "leader", &ranking, keys.revision()).await;
-        vec![leader, self.candidates(rest, &ranking, self.waiting.count, keys.revision()).await]
+        vec![
+            leader,
+            self.candidates(rest, &ranking, self.waiting.count, keys.revision())
+                .await,
+        ]
     }
 
     async fn changes(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
@@ -115,10 +165,16 @@ impl ResourceEvents for ElectionEvents {
         if token(leader) != token(self.leader) {
             frames.push(self.leader(rest, "leader", &ranking, keys.revision()).await);
         } else if leader != self.leader {
-            frames.push(self.leader(rest, "proclaimed", &ranking, keys.revision()).await);
+            frames.push(
+                self.leader(rest, "proclaimed", &ranking, keys.revision())
+                    .await,
+            );
         }
         if waiting != self.waiting {
-            frames.push(self.candidates(rest, &ranking, waiting.count, keys.revision()).await);
+            frames.push(
+                self.candidates(rest, &ranking, waiting.count, keys.revision())
+                    .await,
+            );
         }
         (self.leader, self.waiting) = (leader, waiting);
         frames

@@ -1,8 +1,10 @@
 //! Elections: campaign, look up, proclaim, resign. `routes` declares the routes.
 //!
-//! A session has at most one candidacy in an election, so a repeated request finds the same place and the same token. If a client disconnects while
-//! its request waits, the candidacy is withdrawn, if this request made it. Plain elections have the keys of etcd, whose clients can take part: the
-//! oldest candidate leads. Priority elections have other keys: a leader stays until it leaves, and the candidate with the highest priority follows.
+//! A session has at most one candidacy in an election, so a repeated request finds the same place
+//! and the same token. If a client disconnects while its request waits, the candidacy is withdrawn,
+//! if this request made it. Plain elections have the keys of etcd, whose clients can take part: the
+//! oldest candidate leads. Priority elections have other keys: a leader stays until it leaves, and
+//! the candidate with the highest priority follows.
 
 pub(crate) mod candidate;
 pub(crate) mod events;
@@ -17,13 +19,17 @@ use axum::response::{IntoResponse, Response};
 use model::{Identity, KeyRange, RangeRequest, Revision};
 use node::{CampaignRequest, ClaimOutcome, SessionRequest};
 use recipes::names::SessionId;
-use recipes::sync::{self, Announce, AnnounceOutcome, Nominate, Ranking, StepDown, StepDownOutcome};
+use recipes::sync::{
+    self, Announce, AnnounceOutcome, Nominate, Ranking, StepDown, StepDownOutcome,
+};
 use recipes::{Proclaim, ProclaimOutcome, Release, ReleaseOutcome, ResourceKind, ValueMetadata};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::claims::{made, placed, poll, tag_of, token_in};
-use crate::elections::candidate::{CONTENT_TYPE_BYTES_MAX, Candidacy, Candidate, Leader, ranking, waiting_candidates};
+use crate::elections::candidate::{
+    CONTENT_TYPE_BYTES_MAX, Candidacy, Candidate, Leader, ranking, waiting_candidates,
+};
 use crate::lists::Item;
 use crate::locks::by_creation;
 use crate::problem::{Facts, Kind, Problem};
@@ -54,16 +60,19 @@ bodies! {
     #[schema(example = json!({"ttl": "10s", "value": "10.0.0.7:8080", "wait": "30s"}))]
     NewCandidateRequest,
     {
-        /// Value that the candidate proclaims when it leads. It replaces the value of an existing candidacy. Default empty.
+        /// Value that the candidate proclaims when it leads. It replaces the value of an existing
+        /// candidacy. Default empty.
         value: Option<String>,
         /// Encoding of `value`. Default `utf8`.
         encoding: Option<InputEncoding>,
         /// Media type of the value: at most 256 bytes.
         content_type: Option<String>,
-        /// Longest wait for the leadership: up to `10m`. Default `0s`. The candidacy stays after the wait.
+        /// Longest wait for the leadership: up to `10m`. Default `0s`. The candidacy stays after
+        /// the wait.
         wait: Option<Span>,
-        /// Priority, only in a priority election. When the leader leaves, the candidate with the highest priority follows; among equals the oldest
-        /// one. A higher priority never replaces a leader. Default 0.
+        /// Priority, only in a priority election. When the leader leaves, the candidate with the
+        /// highest priority follows; among equals the oldest one. A higher priority never replaces
+        /// a leader. Default 0.
         priority: Option<i32>,
     }
 }
@@ -79,7 +88,8 @@ pub(crate) struct Election {
     /// Number of waiting candidates.
     #[schema(examples(1))]
     pub(crate) waiting: usize,
-    /// Name of the election for etcd clients: `etcdctl elect <etcd_prefix>`. Absent for priority elections, which etcd does not have.
+    /// Name of the election for etcd clients: `etcdctl elect <etcd_prefix>`. Absent for priority
+    /// elections, which etcd does not have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) etcd_prefix: Option<String>,
     /// Store revision of this answer.
@@ -92,58 +102,116 @@ pub(crate) struct ElectionState {
     /// The election.
     #[serde(flatten)]
     pub(crate) election: Election,
-    /// Waiting candidates in the order in which they will lead; at most 1000 of them, and fewer if their values are large.
+    /// Waiting candidates in the order in which they will lead; at most 1000 of them, and fewer if
+    /// their values are large.
     pub(crate) candidates: Vec<Candidate>,
 }
 
 /// Makes a candidacy, or finds it, and waits for the leadership.
-pub(crate) async fn campaign(request: Participation<CandidateRequest>) -> Result<Response, Problem> {
-    let Participation { rest, caller, resource: election, session, body } = request;
-    let CandidateRequest { value, encoding, content_type, wait, priority } = body;
+pub(crate) async fn campaign(
+    request: Participation<CandidateRequest>,
+) -> Result<Response, Problem> {
+    let Participation {
+        rest,
+        caller,
+        resource: election,
+        session,
+        body,
+    } = request;
+    let CandidateRequest {
+        value,
+        encoding,
+        content_type,
+        wait,
+        priority,
+    } = body;
     let opens_session = matches!(session, SessionRequest::New { .. });
     let wait = wait::in_body(wait)?;
-    let value = encoding.unwrap_or_default().read(value.unwrap_or_default())?;
+    let value = encoding
+        .unwrap_or_default()
+        .read(value.unwrap_or_default())?;
     let content_type = content_type.map(check_content_type).transpose()?;
-    let (prefix, identity) = (election.prefix(), caller.identity());
+    let prefix = election.prefix();
+    let identity = caller.identity();
     rest.check_lines(&caller, once(&prefix))?;
     let outcome = if election.kind == ResourceKind::PriorityElections {
-        let candidate = sync::Candidate { priority: priority.unwrap_or_default(), content_type, value };
-        let session = rest.handle.sessions().of_request(session).map_err(Problem::of_write)?;
-        let nominate = Nominate { prefix, session, value: candidate.write() };
-        rest.unless_stopping(Box::pin(rest.handle.elections().nominate(identity, nominate, wait))).await?
+        let candidate = sync::Candidate {
+            priority: priority.unwrap_or_default(),
+            content_type,
+            value,
+        };
+        let session = rest
+            .handle
+            .sessions()
+            .of_request(session)
+            .map_err(Problem::of_write)?;
+        let nominate = Nominate {
+            prefix,
+            session,
+            value: candidate.write(),
+        };
+        rest.unless_stopping(Box::pin(
+            rest.handle.elections().nominate(identity, nominate, wait),
+        ))
+        .await?
     } else if priority.is_some() {
         let detail = "priority is only for /priority-elections/{name}; in a plain election the oldest candidate leads";
         return Err(Problem::invalid(detail));
     } else {
         let about = Some(about(&election, content_type));
-        let request = CampaignRequest { prefix, session, value, about, wait, keep_place: true };
-        rest.unless_stopping(rest.handle.elections().campaign(identity, request)).await?
+        let request = CampaignRequest {
+            prefix,
+            session,
+            value,
+            about,
+            wait,
+            keep_place: true,
+        };
+        rest.unless_stopping(rest.handle.elections().campaign(identity, request))
+            .await?
     };
     let (status, claim) = match made(outcome.map_err(Problem::of_write)?, opens_session) {
         Ok(made) => made,
         Err(ClaimOutcome::SessionNotFound) => {
-            return Err(Problem::new(Kind::SessionNotFound, "there is no such session"));
+            return Err(Problem::new(
+                Kind::SessionNotFound,
+                "there is no such session",
+            ));
         }
         Err(ClaimOutcome::Lost) => return Err(lost(&election)),
         Err(refused) => unreachable!("a candidacy is never refused: {refused:?}"),
     };
     let document = Candidacy::of(&rest, &caller, &election, &claim).await;
-    Ok(placed(status, &claim, format!("{}/candidates", election.url()), &document))
+    Ok(placed(
+        status,
+        &claim,
+        format!("{}/candidates", election.url()),
+        &document,
+    ))
 }
 
 fn lost(election: &Resource) -> Problem {
-    let detail = format!("{}: the session has ended, or another request withdrew the candidacy", election.name);
+    let detail = format!(
+        "{}: the session has ended, or another request withdrew the candidacy",
+        election.name
+    );
     Problem::new(Kind::ClaimLost, detail)
 }
 
 /// The record with the media type of a value, if that is known.
 fn about(election: &Resource, media_type: Option<String>) -> ValueMetadata {
-    ValueMetadata { prefix: election.meta(), value: media_type.unwrap_or_default().into() }
+    ValueMetadata {
+        prefix: election.meta(),
+        value: media_type.unwrap_or_default().into(),
+    }
 }
 
 /// Checks a media type.
 fn check_content_type(media_type: String) -> Result<String, Problem> {
-    if media_type.is_empty() || media_type.len() > CONTENT_TYPE_BYTES_MAX || media_type.chars().any(char::is_control) {
+    if media_type.is_empty()
+        || media_type.len() > CONTENT_TYPE_BYTES_MAX
+        || media_type.chars().any(char::is_control)
+    {
         return Err(Problem::invalid(format!(
             "a content type has 1 to {CONTENT_TYPE_BYTES_MAX} bytes and no control characters"
         )));
@@ -155,19 +223,32 @@ fn check_content_type(media_type: String) -> Result<String, Problem> {
 pub(crate) async fn show_candidacy(
     rest: Rest,
     caller: Caller,
-    MemberPath { resource: election, session }: MemberPath,
+    MemberPath {
+        resource: election,
+        session,
+    }: MemberPath,
     mut query: Query,
 ) -> Result<Response, Problem> {
     let wait = wait::in_query(&mut query)?;
     query.finish()?;
-    let claim = poll(&rest, &caller, &election, session, None, wait).await?.ok_or_else(|| {
-        Problem::new(Kind::ClaimNotFound, format!("session {session} is not a candidate of {}", election.name))
-    })?;
+    let claim = poll(&rest, &caller, &election, session, None, wait)
+        .await?
+        .ok_or_else(|| {
+            Problem::new(
+                Kind::ClaimNotFound,
+                format!("session {session} is not a candidate of {}", election.name),
+            )
+        })?;
     let document = Candidacy::of(&rest, &caller, &election, &claim).await;
     if !claim.is_held() {
         return Ok(reply(StatusCode::OK, claim.revision, [], &document));
     }
-    Ok(reply(StatusCode::OK, claim.revision, [(ETAG, tag_of(&claim))], &document))
+    Ok(reply(
+        StatusCode::OK,
+        claim.revision,
+        [(ETAG, tag_of(&claim))],
+        &document,
+    ))
 }
 
 /// Ends a candidacy.
@@ -183,10 +264,21 @@ pub(crate) async fn resign(
         return step_down(&rest, &caller, of, query, token).await;
     }
     query.finish()?;
-    let MemberPath { resource: election, session } = of;
+    let MemberPath {
+        resource: election,
+        session,
+    } = of;
     let key = election.claimable().record_key(session.lease());
-    match rest.handle.run(caller.identity(), Release { key, token }).await.map_err(Problem::of_write)?.1 {
-        ReleaseOutcome::Released { .. } | ReleaseOutcome::NotHeld => Ok(StatusCode::NO_CONTENT.into_response()),
+    match rest
+        .handle
+        .run(caller.identity(), Release { key, token })
+        .await
+        .map_err(Problem::of_write)?
+        .1
+    {
+        ReleaseOutcome::Released { .. } | ReleaseOutcome::NotHeld => {
+            Ok(StatusCode::NO_CONTENT.into_response())
+        }
         // The answer has no current token, because it may be that of a waiting candidate.
         ReleaseOutcome::Stale { .. } => Err(not_leader(&election, None)),
     }
@@ -196,28 +288,60 @@ pub(crate) async fn resign(
 async fn step_down(
     rest: &Rest,
     caller: &Caller,
-    MemberPath { resource: election, session }: MemberPath,
+    MemberPath {
+        resource: election,
+        session,
+    }: MemberPath,
     mut query: Query,
     term: Option<Revision>,
 ) -> Result<Response, Problem> {
-    let successor = query.text("transfer_to")?.map(|id| SessionId::parse(&id)).transpose()?;
+    let successor = query
+        .text("transfer_to")?
+        .map(|id| SessionId::parse(&id))
+        .transpose()?;
     query.finish()?;
-    let (prefix, lease, successor) = (election.prefix(), session.lease(), successor.map(SessionId::lease));
+    let (prefix, lease, successor) = (
+        election.prefix(),
+        session.lease(),
+        successor.map(SessionId::lease),
+    );
     rest.check_lines(caller, once(&prefix))?;
-    let left = rest.handle.run(caller.identity(), StepDown { prefix, lease, term, successor }).await;
+    let left = rest
+        .handle
+        .run(
+            caller.identity(),
+            StepDown {
+                prefix,
+                lease,
+                term,
+                successor,
+            },
+        )
+        .await;
     match left.map_err(Problem::of_write)?.1 {
-        StepDownOutcome::Gone | StepDownOutcome::NotStanding => Ok(StatusCode::NO_CONTENT.into_response()),
+        StepDownOutcome::Gone | StepDownOutcome::NotStanding => {
+            Ok(StatusCode::NO_CONTENT.into_response())
+        }
         StepDownOutcome::NotLeader { term } => Err(not_leader(&election, term)),
         StepDownOutcome::NoSuccessor => {
-            let detail = format!("{}: the session in transfer_to is not a candidate", election.name);
+            let detail = format!(
+                "{}: the session in transfer_to is not a candidate",
+                election.name
+            );
             Err(Problem::new(Kind::ClaimNotFound, detail))
         }
     }
 }
 
 fn not_leader(election: &Resource, current: Option<Revision>) -> Problem {
-    let detail = format!("{}: the session does not lead under this token; nothing was changed", election.name);
-    let facts = Facts { current_token: current.map(Revision::get), ..Facts::default() };
+    let detail = format!(
+        "{}: the session does not lead under this token; nothing was changed",
+        election.name
+    );
+    let facts = Facts {
+        current_token: current.map(Revision::get),
+        ..Facts::default()
+    };
     Problem::new(Kind::NotLeader, detail).with(facts)
 }
 
@@ -230,41 +354,89 @@ pub(crate) async fn proclaim(
     body: Body,
 ) -> Result<Response, Problem> {
     let term = Tags::required(&headers, "the leader's token")?;
-    let media_type = body::media_type(&headers).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+    let media_type = body::media_type(&headers)
+        .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
     let media_type = media_type.map(check_content_type).transpose()?;
-    let value = body::read(body, rest.handle.config().request_bytes_max, Kind::ValueTooLarge).await?;
+    let value = body::read(
+        body,
+        rest.handle.config().request_bytes_max,
+        Kind::ValueTooLarge,
+    )
+    .await?;
     let prefix = election.prefix();
     rest.check_lines(&caller, once(&prefix))?;
     let (revision, proclaimed) = if election.kind == ResourceKind::PriorityElections {
-        let announced_value = sync::Candidate { content_type: media_type, value, ..sync::Candidate::default() };
-        let announced = rest.handle.run(caller.identity(), Announce::new(&prefix, term, announced_value.write())).await;
+        let announced_value = sync::Candidate {
+            content_type: media_type,
+            value,
+            ..sync::Candidate::default()
+        };
+        let announced = rest
+            .handle
+            .run(
+                caller.identity(),
+                Announce::new(&prefix, term, announced_value.write()),
+            )
+            .await;
         match announced.map_err(Problem::of_write)? {
             (revision, AnnounceOutcome::Announced { leader }) => (revision, Ok(leader)),
             (revision, AnnounceOutcome::NotLeader { term }) => (revision, Err(term)),
         }
     } else {
-        let proclaim = Proclaim { prefix, term, value, about: Some(about(&election, media_type)) };
-        match rest.handle.run(caller.identity(), proclaim).await.map_err(Problem::of_write)? {
+        let proclaim = Proclaim {
+            prefix,
+            term,
+            value,
+            about: Some(about(&election, media_type)),
+        };
+        match rest
+            .handle
+            .run(caller.identity(), proclaim)
+            .await
+            .map_err(Problem::of_write)?
+        {
             (revision, ProclaimOutcome::Proclaimed { leader }) => (revision, Ok(leader)),
-            (revision, ProclaimOutcome::NotLeader { leader }) => (revision, Err(leader.map(|kv| kv.create_revision))),
+            (revision, ProclaimOutcome::NotLeader { leader }) => {
+                (revision, Err(leader.map(|kv| kv.create_revision)))
+            }
         }
     };
     let kv = proclaimed.map_err(|current| not_leader(&election, current).seen_at(revision))?;
-    let ranking = Ranking { term: Some(term), ..ranking(&election, once(&kv)) };
+    let ranking = Ranking {
+        term: Some(term),
+        ..ranking(&election, once(&kv))
+    };
     let leader = Leader::of(rest.at(&caller, revision), &election, &ranking).await;
-    Ok(reply(StatusCode::OK, revision, [(ETAG, format!("\"{term}\""))], &leader))
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [(ETAG, format!("\"{term}\""))],
+        &leader,
+    ))
 }
 
 /// Shows an election with its leader and its candidates.
-pub(crate) async fn show(rest: Rest, caller: Caller, election: Resource) -> Result<Response, Problem> {
+pub(crate) async fn show(
+    rest: Rest,
+    caller: Caller,
+    election: Resource,
+) -> Result<Response, Problem> {
     rest.check_lines(&caller, once(&election.prefix()))?;
-    let keys = rest.handle.keys(&caller, KeyRange::prefix(election.prefix())).await.map_err(Problem::of_read)?;
-    let (ranking, revision) = (render(bytes_of(keys.iter()), || ranking(&election, keys.iter())), keys.revision());
+    let keys = rest
+        .handle
+        .keys(&caller, KeyRange::prefix(election.prefix()))
+        .await
+        .map_err(Problem::of_read)?;
+    let ranking = render(bytes_of(keys.iter()), || ranking(&election, keys.iter()));
+    let revision = keys.revision();
     let life = Leader::life(&rest, &ranking).await;
     let mut shown = Election::of(rest.at(&caller, revision), &election, &ranking).await;
     shown.leader = shown.leader.map(|leader| leader.with_life(life));
     let candidates = candidates(&rest, &caller, &election, &ranking).await;
-    let state = ElectionState { election: shown, candidates };
+    let state = ElectionState {
+        election: shown,
+        candidates,
+    };
     Ok(reply(StatusCode::OK, revision, [], &state))
 }
 
@@ -275,7 +447,8 @@ pub(crate) async fn candidates(
     election: &Resource,
     ranking: &Ranking,
 ) -> Vec<Candidate> {
-    let (mut candidates, mut size) = (Vec::new(), PageSize::default());
+    let mut candidates = Vec::new();
+    let mut size = PageSize::default();
     for kv in waiting_candidates(ranking).iter().take(CANDIDATES_MAX) {
         candidates.push(size.count(Candidate::of(rest, caller, election, kv).await));
         if size.is_full() {
@@ -300,16 +473,22 @@ impl Election {
 impl Item for Election {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
         // The oldest key and the number of keys describe a plain election.
-        let (prefix, is_plain) = (resource.prefix(), resource.kind == ResourceKind::Elections);
-        let range =
-            if is_plain { by_creation(&prefix).with_limit(1) } else { RangeRequest::new(KeyRange::prefix(prefix)) };
+        let prefix = resource.prefix();
+        let is_plain = resource.kind == ResourceKind::Elections;
+        let range = if is_plain {
+            by_creation(&prefix).with_limit(1)
+        } else {
+            RangeRequest::new(KeyRange::prefix(prefix))
+        };
         let read = at.range(range).await?;
         let ranking = ranking(&resource, read.kvs.iter());
         if ranking.line.is_empty() {
             return Ok(None);
         }
         let mut election = Self::of(at, &resource, &ranking).await;
-        election.waiting += usize::try_from(read.count).unwrap_or(0).saturating_sub(read.kvs.len());
+        election.waiting += usize::try_from(read.count)
+            .unwrap_or(0)
+            .saturating_sub(read.kvs.len());
         Ok(Some(election))
     }
 }

@@ -1,4 +1,5 @@
-//! Routes of elections. One macro declares them for both kinds of elections, because only their paths, names and examples differ.
+//! Routes of elections. One macro declares them for both kinds of elections, because only their
+//! paths, names and examples differ.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -21,8 +22,8 @@ use crate::request::resource::Resource;
 use crate::sessions::participation::{WithNewSession, WithOpenSession};
 use crate::state::Rest;
 
-/// Declares the routes of one kind of elections: an example of a name, the path of the list, operation ids, example bodies, and further parameters of
-/// the resignation.
+/// Declares the routes of one kind of elections: an example of a name, the path of the list,
+/// operation ids, example bodies, and further parameters of the resignation.
 macro_rules! elections_of {
     ($module:ident, $folder:ident, $example:tt, $elections:tt,
      [$list:tt, $show:tt, $create:tt, $stand:tt, $candidacy:tt, $resign:tt, $proclaim:tt, $follow:tt], [$new:tt, $known:tt],
@@ -32,7 +33,8 @@ macro_rules! elections_of {
 
             list_of!(list, $elections, $list, "elections", $folder, Election);
 
-            /// Shows the leader and the waiting candidates of an election. An election without candidates has no leader.
+            /// Shows the leader and the waiting candidates of an election. An election without
+            /// candidates has no leader.
             #[utoipa::path(
                 get,
                 path = concat!($elections, "/{name}"),
@@ -48,8 +50,8 @@ macro_rules! elections_of {
                 elections::show(rest, caller, election).await
             }
 
-            /// Becomes a candidate with a new session, which ends with the candidacy. The candidacy stays after the wait; wait for the leadership
-            /// again with `GET …?wait=30s`.
+            /// Becomes a candidate with a new session, which ends with the candidacy. The candidacy
+            /// stays after the wait; wait for the leadership again with `GET …?wait=30s`.
             #[utoipa::path(
                 post,
                 path = concat!($elections, "/{name}/candidates"),
@@ -75,7 +77,8 @@ macro_rules! elections_of {
                 elections::campaign(request).await
             }
 
-            /// Becomes a candidate with an open session. A repetition finds the same candidacy, and changes its value.
+            /// Becomes a candidate with an open session. A repetition finds the same candidacy, and
+            /// changes its value.
             #[utoipa::path(
                 put,
                 path = concat!($elections, "/{name}/candidates/{session}"),
@@ -103,7 +106,8 @@ macro_rules! elections_of {
                 elections::campaign(request).await
             }
 
-            /// Shows a session's candidacy. With `wait` the answer comes as soon as the candidate leads.
+            /// Shows a session's candidacy. With `wait` the answer comes as soon as the candidate
+            /// leads.
             #[utoipa::path(
                 get,
                 path = concat!($elections, "/{name}/candidates/{session}"),
@@ -128,8 +132,8 @@ macro_rules! elections_of {
                 elections::show_candidacy(rest, caller, of, query).await
             }
 
-            /// Resigns from the leadership, or withdraws a waiting candidacy. With `If-Match` only if the candidate leads under this token. A
-            /// repetition is safe.
+            /// Resigns from the leadership, or withdraws a waiting candidacy. With `If-Match` only
+            /// if the candidate leads under this token. A repetition is safe.
             #[utoipa::path(
                 delete,
                 path = concat!($elections, "/{name}/candidates/{session}"),
@@ -156,8 +160,8 @@ macro_rules! elections_of {
                 elections::resign(rest, caller, of, query, headers).await
             }
 
-            /// Proclaims the bytes of the body as the leader's value, with the `Content-Type` of the request. `If-Match` with the token proves that
-            /// the caller leads.
+            /// Proclaims the bytes of the body as the leader's value, with the `Content-Type` of
+            /// the request. `If-Match` with the token proves that the caller leads.
             #[utoipa::path(
                 put,
                 path = concat!($elections, "/{name}/value"),
@@ -188,10 +192,12 @@ macro_rules! elections_of {
 
             /// Follows the leader and the candidates of an election.
             ///
-            /// Events: `leader` (another candidate leads), `no-leader`, `proclaimed` (the leader's value has changed), `candidates` (the waiting
-            /// candidates have changed), `progress` (no changes up to this revision), `reset` (the cursor is invalid; the current state follows),
-            /// `goaway` (the server stops; connect again). The first two events are the current state. The id of an event is a cursor: send the last
-            /// one in `Last-Event-ID` or `cursor` to continue without gaps and repetitions.
+            /// Events: `leader` (another candidate leads), `no-leader`, `proclaimed` (the leader's
+            /// value has changed), `candidates` (the waiting candidates have changed), `progress`
+            /// (no changes up to this revision), `reset` (the cursor is invalid; the current state
+            /// follows), `goaway` (the server stops; connect again). The first two events are the
+            /// current state. The id of an event is a cursor: send the last one in `Last-Event-ID`
+            /// or `cursor` to continue without gaps and repetitions.
             #[utoipa::path(
                 get,
                 path = concat!($elections, "/{name}/events"),

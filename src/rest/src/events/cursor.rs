@@ -1,7 +1,8 @@
 //! Cursors: positions in the history of a store, `<epoch>.<revision>`.
 //!
-//! The epoch distinguishes histories whose revisions mean different things: those of other clusters, and of this one
-//! before a restore that lowered its revision. It is the cluster id in hexadecimal. Cursors are opaque to clients.
+//! The epoch distinguishes histories whose revisions mean different things: those of other
+//! clusters, and of this one before a restore that lowered its revision. It is the cluster id in
+//! hexadecimal. Cursors are opaque to clients.
 
 use std::fmt;
 
@@ -64,11 +65,25 @@ mod tests {
 
     #[test]
     fn a_written_value_can_be_read() {
-        for (epoch, revision) in [(0, 1), (0xcdf8_1819_4e3a_8c32, 18_423), (u64::MAX, i64::MAX)] {
-            let cursor = Cursor { epoch: Epoch(epoch), revision: Revision::new(revision) };
+        for (epoch, revision) in [
+            (0, 1),
+            (0xcdf8_1819_4e3a_8c32, 18_423),
+            (u64::MAX, i64::MAX),
+        ] {
+            let cursor = Cursor {
+                epoch: Epoch(epoch),
+                revision: Revision::new(revision),
+            };
             assert_eq!(Cursor::parse(&cursor.to_string()), Some(cursor));
         }
-        assert_eq!(Cursor { epoch: Epoch(7), revision: Revision::new(18_421) }.to_string(), "7.18421");
+        assert_eq!(
+            Cursor {
+                epoch: Epoch(7),
+                revision: Revision::new(18_421)
+            }
+            .to_string(),
+            "7.18421"
+        );
     }
 
     #[test]
@@ -96,12 +111,16 @@ mod tests {
 
     #[test]
     fn cursors_fuzzed() {
-        fuzz::run("cursors", vec![b"cdf818194e3a8c32.18421".to_vec()], |input| {
-            let Some(cursor) = std::str::from_utf8(input).ok().and_then(Cursor::parse) else {
-                return "none".to_owned();
-            };
-            assert_eq!(Cursor::parse(&cursor.to_string()), Some(cursor));
-            "a cursor".to_owned()
-        });
+        fuzz::run(
+            "cursors",
+            vec![b"cdf818194e3a8c32.18421".to_vec()],
+            |input| {
+                let Some(cursor) = std::str::from_utf8(input).ok().and_then(Cursor::parse) else {
+                    return "none".to_owned();
+                };
+                assert_eq!(Cursor::parse(&cursor.to_string()), Some(cursor));
+                "a cursor".to_owned()
+            },
+        );
     }
 }

@@ -5,11 +5,12 @@
 //! application/x-ndjson     {"event":"change","id":"7.18423","data":{…}}\n       \n
 //! ```
 //!
-//! Streams have no buffer: a frame is made when the connection can take it. So a slow client delays only itself, and
-//! occupies the memory of one frame.
+//! Streams have no buffer: a frame is made when the connection can take it. So a slow client delays
+//! only itself, and occupies the memory of one frame.
 //!
-//! The connection polls a source until the frame is complete, even if the client does not read. So [`Source::next`] may wait for permits that
-//! other clients need. A future that the source keeps between two frames must do so [in a separate task](node::in_own_task).
+//! The connection polls a source until the frame is complete, even if the client does not read. So
+//! [`Source::next`] may wait for permits that other clients need. A future that the source keeps
+//! between two frames must do so [in a separate task](node::in_own_task).
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -41,8 +42,8 @@ const BEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// Time in milliseconds after which a client reconnects.
 const RETRY_MS: u32 = 2000;
 
-/// Range of the random reconnect delay when the member stops, in milliseconds. It keeps the clients from arriving at
-/// the other members all at once.
+/// Range of the random reconnect delay when the member stops, in milliseconds. It keeps the clients
+/// from arriving at the other members all at once.
 const SPREAD_MS: u64 = 3000;
 
 /// A part of a stream.
@@ -56,7 +57,8 @@ pub(crate) enum Frame {
         /// One line of JSON.
         data: String,
     },
-    /// The stream ends because the member stops. Has the delay before reconnecting, in milliseconds.
+    /// The stream ends because the member stops. Has the delay before reconnecting, in
+    /// milliseconds.
     Goaway(u64),
     /// A heartbeat.
     Ping,
@@ -66,7 +68,11 @@ impl Frame {
     /// An event without an id.
     pub(crate) fn event(name: &'static str, data: &impl Serialize) -> Self {
         let data = serde_json::to_string(data).expect("events are JSON objects");
-        Self::Event { id: None, name, data }
+        Self::Event {
+            id: None,
+            name,
+            data,
+        }
     }
 
     /// Memory of its data in bytes.
@@ -80,7 +86,11 @@ impl Frame {
     /// The same event with a cursor.
     pub(crate) fn resumable(self, cursor: &impl ToString) -> Self {
         match self {
-            Self::Event { name, data, .. } => Self::Event { id: Some(cursor.to_string()), name, data },
+            Self::Event { name, data, .. } => Self::Event {
+                id: Some(cursor.to_string()),
+                name,
+                data,
+            },
             Self::Goaway(delay) => Self::Goaway(delay),
             Self::Ping => Self::Ping,
         }
@@ -92,20 +102,26 @@ impl Frame {
 pub(crate) struct Goaway {
     /// The reason in words.
     reason: &'static str,
-    /// Delay before reconnecting. It keeps clients from reconnecting all at once. An event source in a browser applies
-    /// it by itself.
+    /// Delay before reconnecting. It keeps clients from reconnecting all at once. An event source
+    /// in a browser applies it by itself.
     retry_after: Span,
 }
 
 impl Goaway {
     fn event(retry_after_ms: u64) -> Frame {
         let retry_after = Duration::from_millis(retry_after_ms).into();
-        Frame::event("goaway", &Self { reason: "the member is stopping", retry_after })
+        Frame::event(
+            "goaway",
+            &Self {
+                reason: "the member is stopping",
+                retry_after,
+            },
+        )
     }
 }
 
-/// The stream ends because its access token has expired, or its client has lost the right to read it. Sessions and
-/// claims remain. Connect again with a new token.
+/// The stream ends because its access token has expired, or its client has lost the right to read
+/// it. Sessions and claims remain. Connect again with a new token.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct AuthExpired {
     /// The reason in words.
@@ -154,17 +170,26 @@ impl Framing {
         match (self, frame) {
             (Self::EventStream, Frame::Ping) => Bytes::from_static(b": ping\n\n"),
             (Self::NdJson, Frame::Ping) => Bytes::from_static(b"\n"),
-            (Self::EventStream, Frame::Goaway(delay)) => {
-                [format!("retry: {delay}\n").as_bytes(), &self.encode(&Goaway::event(*delay))].concat().into()
-            }
+            (Self::EventStream, Frame::Goaway(delay)) => [
+                format!("retry: {delay}\n").as_bytes(),
+                &self.encode(&Goaway::event(*delay)),
+            ]
+            .concat()
+            .into(),
             (Self::NdJson, Frame::Goaway(delay)) => self.encode(&Goaway::event(*delay)),
             (Self::EventStream, Frame::Event { id, name, data }) => {
-                let id = id.as_ref().map(|id| format!("id: {id}\n")).unwrap_or_default();
+                let id = id
+                    .as_ref()
+                    .map(|id| format!("id: {id}\n"))
+                    .unwrap_or_default();
                 format!("{id}event: {name}\ndata: {data}\n\n").into()
             }
             (Self::NdJson, Frame::Event { id, name, data }) => {
                 // Names and cursors have no characters that JSON escapes.
-                let id = id.as_ref().map(|id| format!("\"id\":\"{id}\",")).unwrap_or_default();
+                let id = id
+                    .as_ref()
+                    .map(|id| format!("\"id\":\"{id}\","))
+                    .unwrap_or_default();
                 format!("{{\"event\":\"{name}\",{id}\"data\":{data}}}\n").into()
             }
         }
@@ -185,29 +210,50 @@ pub(crate) fn respond(framing: Framing, source: impl Source) -> Response {
         Some((Ok(framing.encode(&frame)), source))
     });
     let headers = [
-        (CONTENT_TYPE, HeaderValue::from_static(framing.content_type())),
+        (
+            CONTENT_TYPE,
+            HeaderValue::from_static(framing.content_type()),
+        ),
         (CACHE_CONTROL, HeaderValue::from_static("no-store")),
         (VARY, HeaderValue::from_static("accept")),
         // Turns off the buffering of nginx.
-        (HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no")),
+        (
+            HeaderName::from_static("x-accel-buffering"),
+            HeaderValue::from_static("no"),
+        ),
     ];
-    (headers, Body::from_stream(futures::StreamExt::chain(preamble, frames))).into_response()
+    (
+        headers,
+        Body::from_stream(futures::StreamExt::chain(preamble, frames)),
+    )
+        .into_response()
 }
 
 /// Whether a response is a stream.
 pub(crate) fn is_stream(response: &Response) -> bool {
-    let content_type = response.headers().get(CONTENT_TYPE).and_then(|content_type| content_type.to_str().ok());
+    let content_type = response
+        .headers()
+        .get(CONTENT_TYPE)
+        .and_then(|content_type| content_type.to_str().ok());
     content_type.is_some_and(Framing::is_content_type)
 }
 
 /// If the response is a stream, calls `make` and keeps the value until the stream ends.
-pub(crate) fn keep_with_stream<T: Send + 'static>(response: Response, make: impl FnOnce() -> T) -> Response {
+pub(crate) fn keep_with_stream<T: Send + 'static>(
+    response: Response,
+    make: impl FnOnce() -> T,
+) -> Response {
     if !is_stream(&response) {
         return response;
     }
     let kept = make();
     // Dropped with the stream.
-    response.map(|body| Body::from_stream(futures::StreamExt::inspect(body.into_data_stream(), move |_| _ = &kept)))
+    response.map(|body| {
+        Body::from_stream(futures::StreamExt::inspect(
+            body.into_data_stream(),
+            move |_| _ = &kept,
+        ))
+    })
 }
 
 /// The result of waiting for the next frame.
@@ -216,7 +262,8 @@ pub(crate) enum Awaited<T> {
     Ready(T),
     /// Nothing came within the heartbeat interval.
     Idle,
-    /// The stream ends after a [closing event](Heartbeat::closing_event): the member stops, or the client has lost access.
+    /// The stream ends after a [closing event](Heartbeat::closing_event): the member stops, or the
+    /// client has lost access.
     End,
 }
 
@@ -236,7 +283,12 @@ type Needed = fn(&Rights, &KeyRange) -> Result<(), Rejection>;
 impl Heartbeat {
     /// The heartbeat of a stream that ends when the member stops, or at `expires_at`.
     pub(crate) fn new(draining: Draining, expires_at: Option<Instant>) -> Self {
-        Self { draining, expires_at, permission: None, beats: beats(BEAT_INTERVAL) }
+        Self {
+            draining,
+            expires_at,
+            permission: None,
+            beats: beats(BEAT_INTERVAL),
+        }
     }
 
     /// Shortens the heartbeat interval to `interval`. Never lengthens it.
@@ -245,17 +297,35 @@ impl Heartbeat {
     }
 
     /// Also ends the stream when the client loses the right to read `range`.
-    pub(crate) fn while_readable(self, handle: &Handle, identity: &Identity, range: KeyRange) -> Self {
-        self.while_permitted(handle, identity, range, |rights, range| rights.may(Right::Read, range))
+    pub(crate) fn while_readable(
+        self,
+        handle: &Handle,
+        identity: &Identity,
+        range: KeyRange,
+    ) -> Self {
+        self.while_permitted(handle, identity, range, |rights, range| {
+            rights.may(Right::Read, range)
+        })
     }
 
     /// Also ends the stream when the client loses the rights to `range` that `needed` checks.
-    pub(crate) fn while_permitted(self, handle: &Handle, identity: &Identity, range: KeyRange, needed: Needed) -> Self {
-        Self { permission: Some((handle.auth().watch_permission(identity), range, needed)), ..self }
+    pub(crate) fn while_permitted(
+        self,
+        handle: &Handle,
+        identity: &Identity,
+        range: KeyRange,
+        needed: Needed,
+    ) -> Self {
+        Self {
+            permission: Some((handle.auth().watch_permission(identity), range, needed)),
+            ..self
+        }
     }
 
     fn is_denied(&mut self) -> bool {
-        let Some((permission, range, needed)) = &mut self.permission else { return false };
+        let Some((permission, range, needed)) = &mut self.permission else {
+            return false;
+        };
         permission.check(|rights| needed(rights, range)).is_err()
     }
 
@@ -278,10 +348,20 @@ impl Heartbeat {
     /// The last event of the stream, with the reason of its end.
     pub(crate) fn closing_event(&mut self) -> Frame {
         if self.is_denied() {
-            return Frame::event("auth-expired", &AuthExpired { reason: "the client may no longer read this" });
+            return Frame::event(
+                "auth-expired",
+                &AuthExpired {
+                    reason: "the client may no longer read this",
+                },
+            );
         }
         if self.expires_at.is_some_and(|end| end <= Instant::now()) {
-            return Frame::event("auth-expired", &AuthExpired { reason: "the access token has expired" });
+            return Frame::event(
+                "auth-expired",
+                &AuthExpired {
+                    reason: "the access token has expired",
+                },
+            );
         }
         // A random delay: every `RandomState` has its own seed.
         Frame::Goaway(RandomState::new().hash_one(()) % SPREAD_MS)
@@ -291,7 +371,9 @@ impl Heartbeat {
 /// Returns when the client has lost the right to read the stream.
 async fn denied(permission: &mut Option<(PermissionWatch, KeyRange, Needed)>) {
     match permission {
-        Some((permission, range, needed)) => _ = permission.lost(|rights| needed(rights, range)).await,
+        Some((permission, range, needed)) => {
+            _ = permission.lost(|rights| needed(rights, range)).await
+        }
         None => std::future::pending().await,
     }
 }
@@ -315,16 +397,28 @@ mod tests {
     #[test]
     fn an_event_is_one_block_of_lines() {
         let text = Framing::EventStream.encode(&change());
-        assert_eq!(text, "id: 7.18423\nevent: change\ndata: {\"text\":\"a\\nb\u{2028}\"}\n\n");
-        assert_eq!(Framing::EventStream.encode(&Frame::event("part", &1)), "event: part\ndata: 1\n\n");
+        assert_eq!(
+            text,
+            "id: 7.18423\nevent: change\ndata: {\"text\":\"a\\nb\u{2028}\"}\n\n"
+        );
+        assert_eq!(
+            Framing::EventStream.encode(&Frame::event("part", &1)),
+            "event: part\ndata: 1\n\n"
+        );
         assert_eq!(Framing::EventStream.encode(&Frame::Ping), ": ping\n\n");
     }
 
     #[test]
     fn a_line_is_one_document() {
         let text = Framing::NdJson.encode(&change());
-        assert_eq!(text, "{\"event\":\"change\",\"id\":\"7.18423\",\"data\":{\"text\":\"a\\nb\u{2028}\"}}\n");
-        assert_eq!(Framing::NdJson.encode(&Frame::event("part", &1)), "{\"event\":\"part\",\"data\":1}\n");
+        assert_eq!(
+            text,
+            "{\"event\":\"change\",\"id\":\"7.18423\",\"data\":{\"text\":\"a\\nb\u{2028}\"}}\n"
+        );
+        assert_eq!(
+            Framing::NdJson.encode(&Frame::event("part", &1)),
+            "{\"event\":\"part\",\"data\":1}\n"
+        );
         assert_eq!(Framing::NdJson.encode(&Frame::Ping), "\n");
     }
 
@@ -338,7 +432,10 @@ mod tests {
                 Frame::Event { .. } | Frame::Ping => unreachable!("it is a goaway"),
             })
             .collect();
-        assert!(delays.len() > 50 && delays.iter().all(|delay| *delay < SPREAD_MS), "{delays:?}");
+        assert!(
+            delays.len() > 50 && delays.iter().all(|delay| *delay < SPREAD_MS),
+            "{delays:?}"
+        );
         let text = Framing::EventStream.encode(&Frame::Goaway(7));
         let data = "{\"reason\":\"the member is stopping\",\"retry_after\":\"0.007s\"}";
         assert_eq!(text, format!("retry: 7\nevent: goaway\ndata: {data}\n\n"));
@@ -348,9 +445,15 @@ mod tests {
     async fn the_end_of_a_stream_has_priority() {
         let (stop, stopping) = tokio::sync::watch::channel(false);
         let mut heartbeat = Heartbeat::new(Draining::new(stopping), None);
-        assert!(matches!(heartbeat.wait_for(std::future::ready(7)).await, Awaited::Ready(7)));
+        assert!(matches!(
+            heartbeat.wait_for(std::future::ready(7)).await,
+            Awaited::Ready(7)
+        ));
         stop.send_replace(true);
-        assert!(matches!(heartbeat.wait_for(std::future::ready(7)).await, Awaited::End));
+        assert!(matches!(
+            heartbeat.wait_for(std::future::ready(7)).await,
+            Awaited::End
+        ));
     }
 
     /// Claims outlive the access token; a stream does not.
@@ -359,14 +462,26 @@ mod tests {
         let (_stop, stopping) = tokio::sync::watch::channel(false);
         let end = Instant::now() + BEAT_INTERVAL / 2;
         let mut heartbeat = Heartbeat::new(Draining::new(stopping), Some(end));
-        assert!(matches!(heartbeat.wait_for(std::future::pending::<()>()).await, Awaited::End));
-        assert!(matches!(heartbeat.closing_event(), Frame::Event { name: "auth-expired", .. }));
+        assert!(matches!(
+            heartbeat.wait_for(std::future::pending::<()>()).await,
+            Awaited::End
+        ));
+        assert!(matches!(
+            heartbeat.closing_event(),
+            Frame::Event {
+                name: "auth-expired",
+                ..
+            }
+        ));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_quiet_stream_sends_heartbeats() {
         let (_stop, stopping) = tokio::sync::watch::channel(false);
         let mut heartbeat = Heartbeat::new(Draining::new(stopping), None);
-        assert!(matches!(heartbeat.wait_for(std::future::pending::<()>()).await, Awaited::Idle));
+        assert!(matches!(
+            heartbeat.wait_for(std::future::pending::<()>()).await,
+            Awaited::Idle
+        ));
     }
 }

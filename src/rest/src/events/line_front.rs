@@ -1,7 +1,7 @@
 //! The oldest keys of a line, for a stream that needs them after each revision.
 //!
-//! New keys are younger than all others. So the front of a line changes only when one of its keys goes, and a reserve of further keys makes the
-//! search through all keys rare.
+//! New keys are younger than all others. So the front of a line changes only when one of its keys
+//! goes, and a reserve of further keys makes the search through all keys rare.
 
 use bytes::Bytes;
 use model::{KeyValue, Revision};
@@ -9,7 +9,8 @@ use node::Keys;
 
 use crate::rendering::render;
 
-/// Number of keys in the line for each key in the reserve. So a deletion causes this many steps of a search on average.
+/// Number of keys in the line for each key in the reserve. So a deletion causes this many steps of
+/// a search on average.
 const KEYS_PER_RESERVE: usize = 64;
 
 /// Number of bytes whose rendering takes as long as the search takes for one key.
@@ -23,18 +24,26 @@ pub(crate) struct LineFront {
 }
 
 impl LineFront {
-    /// The `count` oldest keys in the order of the line. The revision of `keys` must not fall between calls.
+    /// The `count` oldest keys in the order of the line. The revision of `keys` must not fall
+    /// between calls.
     pub(crate) fn first<'k>(&mut self, keys: &'k Keys, count: usize) -> Vec<&'k KeyValue> {
         let count = count.min(keys.len());
         let mut front = Vec::with_capacity(count);
         while front.len() < count {
             let Some((created, key)) = self.oldest.pop() else {
-                front = render(keys.len() * KEY_BYTES, || search(keys, count + keys.len() / KEYS_PER_RESERVE));
+                front = render(keys.len() * KEY_BYTES, || {
+                    search(keys, count + keys.len() / KEYS_PER_RESERVE)
+                });
                 break;
             };
             front.extend(keys.get(&key).filter(|kv| kv.create_revision == created));
         }
-        self.oldest.extend(front.iter().rev().map(|kv| (kv.create_revision, kv.key.clone())));
+        self.oldest.extend(
+            front
+                .iter()
+                .rev()
+                .map(|kv| (kv.create_revision, kv.key.clone())),
+        );
         front.truncate(count);
         front
     }
@@ -43,7 +52,11 @@ impl LineFront {
 /// Searches all keys for the `count` oldest.
 fn search(keys: &Keys, count: usize) -> Vec<&KeyValue> {
     // The keys come in byte order, so their numbers decide between those of one revision.
-    let mut line: Vec<_> = keys.iter().enumerate().map(|(nth, kv)| ((kv.create_revision, nth), kv)).collect();
+    let mut line: Vec<_> = keys
+        .iter()
+        .enumerate()
+        .map(|(nth, kv)| ((kv.create_revision, nth), kv))
+        .collect();
     if count < line.len() {
         line.select_nth_unstable_by_key(count, |(place, _)| *place);
         line.truncate(count);

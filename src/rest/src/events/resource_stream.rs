@@ -1,9 +1,9 @@
-//! Streams about a resource that consists of some keys: its state, and then an update for every revision that changes
-//! those keys.
+//! Streams about a resource that consists of some keys: its state, and then an update for every
+//! revision that changes those keys.
 //!
-//! A [`ResourceEvents`] converts keys to events. This module does the rest, for all kinds of resources: the last event of a
-//! revision has an id; a stream that resumes from a cursor sends only later changes; and if that history is compacted,
-//! a `reset` and the whole state follow.
+//! A [`ResourceEvents`] converts keys to events. This module does the rest, for all kinds of
+//! resources: the last event of a revision has an id; a stream that resumes from a cursor sends
+//! only later changes; and if that history is compacted, a `reset` and the whole state follow.
 
 use std::collections::VecDeque;
 
@@ -56,37 +56,68 @@ impl<T: ResourceEvents> ResourceStream<T> {
         mut events: T,
         request_id: String,
     ) -> Result<Self, Problem> {
-        let (range_read, prefix) = (range.clone(), range.start().clone());
+        let range_read = range.clone();
+        let prefix = range.start().clone();
         // Reading the keys below refuses a revision that does not exist yet.
         let (resumed, reset) = match since.check(rest.epoch(), Revision::new(i64::MAX)) {
-            Ok(cursor) => match rest.handle.follow_keys_since(caller, range.clone(), cursor.revision).await {
+            Ok(cursor) => match rest
+                .handle
+                .follow_keys_since(caller, range.clone(), cursor.revision)
+                .await
+            {
                 Ok(follower) => (Some(follower), None),
-                Err(Error::Rejected(Rejection::Compacted)) => {
-                    (None, Some(CursorReset { reason: ResetReason::Compacted, from: cursor.to_string() }))
-                }
+                Err(Error::Rejected(Rejection::Compacted)) => (
+                    None,
+                    Some(CursorReset {
+                        reason: ResetReason::Compacted,
+                        from: cursor.to_string(),
+                    }),
+                ),
                 Err(error) => return Err(Problem::of_read(error)),
             },
             Err(reset) => (None, reset),
         };
-        let mut ready: VecDeque<Frame> = reset.iter().map(|reset| Frame::event("reset", reset)).collect();
+        let mut ready: VecDeque<Frame> = reset
+            .iter()
+            .map(|reset| Frame::event("reset", reset))
+            .collect();
         let follower = match resumed {
             Some(follower) => {
                 events.resume_from(follower.keys());
                 follower
             }
             None => {
-                let follower = rest.handle.follow_keys(caller, range).await.map_err(Problem::of_read)?;
+                let follower = rest
+                    .handle
+                    .follow_keys(caller, range)
+                    .await
+                    .map_err(Problem::of_read)?;
                 let frames = events.snapshot(&rest, follower.keys()).await;
                 ready.extend(resumable(&rest, frames, follower.keys().revision()));
                 follower
             }
         };
-        let heartbeat =
-            Heartbeat::new(rest.draining.clone(), caller.expires_at()).while_readable(&rest.handle, caller, range_read);
-        let memory =
-            rest.count_kept(caller, &prefix, ready.iter().map(Frame::memory).sum()).map_err(Problem::of_read)?;
+        let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at()).while_readable(
+            &rest.handle,
+            caller,
+            range_read,
+        );
+        let memory = rest
+            .count_kept(caller, &prefix, ready.iter().map(Frame::memory).sum())
+            .map_err(Problem::of_read)?;
         let caller = caller.clone();
-        Ok(Self { rest, events, caller, follower, prefix, ready, memory, heartbeat, is_over: false, request_id })
+        Ok(Self {
+            rest,
+            events,
+            caller,
+            follower,
+            prefix,
+            ready,
+            memory,
+            heartbeat,
+            is_over: false,
+            request_id,
+        })
     }
 
     async fn queue_events(&mut self, update: KeysUpdate) -> Result<(), Error> {
@@ -96,24 +127,39 @@ impl<T: ResourceEvents> ResourceStream<T> {
             KeysUpdate::Changed => self.events.changes(&self.rest, keys).await,
             KeysUpdate::Reloaded => {
                 let from = self.rest.cursor(keys.revision()).to_string();
-                let reset = CursorReset { reason: ResetReason::Compacted, from };
+                let reset = CursorReset {
+                    reason: ResetReason::Compacted,
+                    from,
+                };
                 let mut frames = vec![Frame::event("reset", &reset)];
                 frames.extend(self.events.snapshot(&self.rest, keys).await);
                 frames
             }
-            KeysUpdate::Unchanged => vec![Frame::event("progress", &Progress { revision: keys.revision().get() })],
+            KeysUpdate::Unchanged => vec![Frame::event(
+                "progress",
+                &Progress {
+                    revision: keys.revision().get(),
+                },
+            )],
         };
         // The connection is waiting for the first frame, and counts it.
-        self.memory =
-            self.rest.count_kept(&self.caller, &self.prefix, frames.iter().skip(1).map(Frame::memory).sum())?;
-        self.ready.extend(resumable(&self.rest, frames, keys.revision()));
+        self.memory = self.rest.count_kept(
+            &self.caller,
+            &self.prefix,
+            frames.iter().skip(1).map(Frame::memory).sum(),
+        )?;
+        self.ready
+            .extend(resumable(&self.rest, frames, keys.revision()));
         Ok(())
     }
 
     fn fail(&mut self, error: Error) -> Frame {
         self.is_over = true;
         let revision = self.rest.handle.revision();
-        Frame::event("problem", &Problem::of_read(error).into_document(self.request_id.clone(), revision))
+        Frame::event(
+            "problem",
+            &Problem::of_read(error).into_document(self.request_id.clone(), revision),
+        )
     }
 }
 
@@ -135,7 +181,8 @@ impl<T: ResourceEvents> Source for ResourceStream<T> {
                     // A stream that is behind finds the next update at once.
                     yield_now().await;
                 }
-                Awaited::Ready(Err(Error::Unavailable(node::Unavailable::Stopped))) | Awaited::End => {
+                Awaited::Ready(Err(Error::Unavailable(node::Unavailable::Stopped)))
+                | Awaited::End => {
                     self.is_over = true;
                     return Some(self.heartbeat.closing_event());
                 }

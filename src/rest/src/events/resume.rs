@@ -57,8 +57,12 @@ impl StreamStart {
     /// Reads the cursor of a request. The header takes precedence over the parameter.
     pub(crate) fn of_request(headers: &HeaderMap, query: &mut Query) -> Result<Self, Problem> {
         let parameter = query.text("cursor")?;
-        let header = headers.get(LAST_EVENT_ID).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-        Ok(Self::of(header.or(parameter).filter(|cursor| !cursor.is_empty())))
+        let header = headers
+            .get(LAST_EVENT_ID)
+            .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        Ok(Self::of(
+            header.or(parameter).filter(|cursor| !cursor.is_empty()),
+        ))
     }
 
     fn of(cursor: Option<String>) -> Self {
@@ -68,7 +72,8 @@ impl StreamStart {
         }
     }
 
-    /// The cursor to resume from, if it belongs to history `epoch` and is not after `now`. It may still be compacted.
+    /// The cursor to resume from, if it belongs to history `epoch` and is not after `now`. It may
+    /// still be compacted.
     ///
     /// # Errors
     ///
@@ -78,8 +83,12 @@ impl StreamStart {
         match self {
             Self::Now => Err(None),
             Self::Unknown(text) => unusable(ResetReason::Unknown, text.chars().take(64).collect()),
-            Self::Cursor(cursor) if cursor.epoch != epoch => unusable(ResetReason::Epoch, cursor.to_string()),
-            Self::Cursor(cursor) if cursor.revision > now => unusable(ResetReason::Future, cursor.to_string()),
+            Self::Cursor(cursor) if cursor.epoch != epoch => {
+                unusable(ResetReason::Epoch, cursor.to_string())
+            }
+            Self::Cursor(cursor) if cursor.revision > now => {
+                unusable(ResetReason::Future, cursor.to_string())
+            }
             Self::Cursor(cursor) => Ok(cursor),
         }
     }
@@ -94,13 +103,17 @@ mod tests {
     #[test]
     fn a_cursor_that_is_not_of_this_history_is_never_used() {
         let epoch = Epoch::of(ClusterId::new(7));
-        let check = |text: &str| StreamStart::of(Some(text.to_owned())).check(epoch, Revision::new(9));
+        let check =
+            |text: &str| StreamStart::of(Some(text.to_owned())).check(epoch, Revision::new(9));
         let reason = |text: &str| check(text).unwrap_err().unwrap().reason;
         assert_eq!(check("7.9").unwrap().revision, Revision::new(9));
         assert_eq!(reason("7.10"), ResetReason::Future);
         assert_eq!(reason("8.9"), ResetReason::Epoch);
         assert_eq!(reason("9"), ResetReason::Unknown);
         assert_eq!(reason("7.0"), ResetReason::Unknown);
-        assert_eq!(StreamStart::of(None).check(epoch, Revision::new(9)), Err(None));
+        assert_eq!(
+            StreamStart::of(None).check(epoch, Revision::new(9)),
+            Err(None)
+        );
     }
 }

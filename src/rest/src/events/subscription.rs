@@ -32,16 +32,35 @@ impl FromRequestParts<Rest> for Subscription {
         let mut query = Query::from_request_parts(parts, rest).await?;
         let since = StreamStart::of_request(&parts.headers, &mut query)?;
         query.finish()?;
-        let request_id = *parts.extensions.get::<RequestId>().expect("every request has an id");
+        let request_id = *parts
+            .extensions
+            .get::<RequestId>()
+            .expect("every request has an id");
         let framing = Framing::accepted(&parts.headers).unwrap_or(Framing::EventStream);
-        Ok(Self { caller, rest: rest.clone(), request_id, since, framing })
+        Ok(Self {
+            caller,
+            rest: rest.clone(),
+            request_id,
+            since,
+            framing,
+        })
     }
 }
 
 impl Subscription {
     /// Streams the events of `events` about the keys with this prefix.
-    pub(crate) async fn stream(self, prefix: Bytes, events: impl ResourceEvents) -> Result<Response, Problem> {
-        let Self { caller, rest, request_id, since, framing } = self;
+    pub(crate) async fn stream(
+        self,
+        prefix: Bytes,
+        events: impl ResourceEvents,
+    ) -> Result<Response, Problem> {
+        let Self {
+            caller,
+            rest,
+            request_id,
+            since,
+            framing,
+        } = self;
         let stream = ResourceStream::open(
             rest.clone(),
             &caller,

@@ -1,5 +1,5 @@
-//! Documents of changes: one event for each revision. A large revision is split into parts, and the last one completes
-//! it.
+//! Documents of changes: one event for each revision. A large revision is split into parts, and the
+//! last one completes it.
 
 use model::{Event, EventKind, Revision};
 use node::WatchMessage;
@@ -59,8 +59,8 @@ impl KeyChange {
     }
 }
 
-/// A message of changes that is being sent. It is rendered part by part, because one revision can delete a million
-/// keys.
+/// A message of changes that is being sent. It is rendered part by part, because one revision can
+/// delete a million keys.
 #[derive(Debug)]
 pub(crate) struct PendingChanges {
     message: WatchMessage,
@@ -73,12 +73,22 @@ pub(crate) struct PendingChanges {
 impl PendingChanges {
     /// Starts at the first change of `message`.
     pub(crate) fn new(message: WatchMessage) -> Self {
-        Self { message, selection: 0, event: 0 }
+        Self {
+            message,
+            selection: 0,
+            event: 0,
+        }
     }
 
     /// The next part, and the revision that it completes. `None` at the end.
-    pub(crate) async fn next(&mut self, rest: &Rest, options: &WatchOptions) -> Option<(Frame, Option<Revision>)> {
-        let WatchMessage::Events(events) = &self.message else { return None };
+    pub(crate) async fn next(
+        &mut self,
+        rest: &Rest,
+        options: &WatchOptions,
+    ) -> Option<(Frame, Option<Revision>)> {
+        let WatchMessage::Events(events) = &self.message else {
+            return None;
+        };
         let selection = events.selections().get(self.selection)?;
         let mut part = Vec::new();
         let mut bytes = 0;
@@ -89,10 +99,20 @@ impl PendingChanges {
             }
             part.push(event);
         }
-        let (revision, is_last) = (selection.revision(), self.event + part.len() == selection.len());
+        let revision = selection.revision();
+        let is_last = self.event + part.len() == selection.len();
         let render = || {
-            let changes = part.iter().map(|event| KeyChange::of(event, options.wanted)).collect();
-            Frame::event(if is_last { "change" } else { "part" }, &Changes { revision: revision.get(), changes })
+            let changes = part
+                .iter()
+                .map(|event| KeyChange::of(event, options.wanted))
+                .collect();
+            Frame::event(
+                if is_last { "change" } else { "part" },
+                &Changes {
+                    revision: revision.get(),
+                    changes,
+                },
+            )
         };
         let bytes = bytes_of(part.iter().map(|event| &event.kv));
         let frame = rest.rendering.run_for(&options.caller, bytes, render).await;

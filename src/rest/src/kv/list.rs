@@ -1,6 +1,7 @@
 //! Lists the keys of a prefix page by page, or the folders directly below it.
 //!
-//! All pages show the revision of the first. The answer has the cursor from which a watch continues without a gap.
+//! All pages show the revision of the first. The answer has the cursor from which a watch continues
+//! without a gap.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -68,8 +69,8 @@ pub(crate) struct KeyFolder {
 
 /// Lists the keys of a prefix.
 ///
-/// With a delimiter, it lists only the keys directly below the prefix. All others appear as folders with their numbers
-/// of keys.
+/// With a delimiter, it lists only the keys directly below the prefix. All others appear as folders
+/// with their numbers of keys.
 #[utoipa::path(
     get,
     path = "/kv",
@@ -91,43 +92,85 @@ pub(crate) struct KeyFolder {
         (status = 410, description = "`page-expired` or `revision-compacted`"),
     )
 )]
-pub(crate) async fn list(State(rest): State<Rest>, caller: Caller, mut query: Query) -> Result<Response, Problem> {
-    let prefix =
-        query.bytes("prefix").ok_or_else(|| Problem::invalid("parameter \"prefix\" is missing; it may be empty"))?;
+pub(crate) async fn list(
+    State(rest): State<Rest>,
+    caller: Caller,
+    mut query: Query,
+) -> Result<Response, Problem> {
+    let prefix = query
+        .bytes("prefix")
+        .ok_or_else(|| Problem::invalid("parameter \"prefix\" is missing; it may be empty"))?;
     let page = Page::of(&mut query, &prefix)?;
     let consistency = ReadConsistency::of(&mut query)?;
     let wanted = RequestedEncoding::of(&mut query)?;
     let delimiter = query.bytes("delimiter");
     query.finish()?;
     if page.from.is_some() && consistency.revision.get() > 0 {
-        return Err(Problem::invalid("give either \"page_token\" or \"revision\""));
+        return Err(Problem::invalid(
+            "give either \"page_token\" or \"revision\"",
+        ));
     }
     consistency.wait_for_min_revision(&rest).await?;
     if let Some(delimiter) = delimiter {
         if delimiter.is_empty() || delimiter.len() > DELIMITER_BYTES_MAX {
-            return Err(Problem::invalid(format!("delimiter has 1 to {DELIMITER_BYTES_MAX} bytes")));
+            return Err(Problem::invalid(format!(
+                "delimiter has 1 to {DELIMITER_BYTES_MAX} bytes"
+            )));
         }
-        return list_folder(&rest, &caller, prefix, delimiter, &page, consistency, wanted).await;
+        return list_folder(
+            &rest,
+            &caller,
+            prefix,
+            delimiter,
+            &page,
+            consistency,
+            wanted,
+        )
+        .await;
     }
     let request = match &page.from {
         None => consistency.read(KeyRange::prefix(prefix.clone())),
-        Some(place) => consistency.read(after(&prefix, &place.after)).at(place.revision),
+        Some(place) => consistency
+            .read(after(&prefix, &place.after))
+            .at(place.revision),
     };
     let pinned = request.revision;
-    let read = rest.handle.first_of_range(&caller, request.with_limit(page.limit)).await;
+    let read = rest
+        .handle
+        .first_of_range(&caller, request.with_limit(page.limit))
+        .await;
     let mut read = read.map_err(|error| page.problem(error))?;
     let bytes = bytes_of(&read.kvs);
     let answer = || {
         wanted.cut(&mut read);
-        let revision = if pinned.get() > 0 { pinned } else { read.revision };
-        let last = read.kvs.last().filter(|_| read.more).map(|kv| kv.key.clone());
+        let revision = if pinned.get() > 0 {
+            pinned
+        } else {
+            read.revision
+        };
+        let last = read
+            .kvs
+            .last()
+            .filter(|_| read.more)
+            .map(|kv| kv.key.clone());
         let document = KeyPage {
             items: read.kvs.iter().map(|kv| wanted.document(kv)).collect(),
             folders: None,
             remaining: Some(read.count - i64::try_from(read.kvs.len()).unwrap_or(0)),
-            next_page_token: last.map(|last| PageToken { revision, prefix, after: last }.encode()),
+            next_page_token: last.map(|last| {
+                PageToken {
+                    revision,
+                    prefix,
+                    after: last,
+                }
+                .encode()
+            }),
             revision: revision.get(),
-            cursor: Cursor { epoch: rest.epoch(), revision }.to_string(),
+            cursor: Cursor {
+                epoch: rest.epoch(),
+                revision,
+            }
+            .to_string(),
         };
         reply(StatusCode::OK, read.revision, [], &document)
     };
@@ -154,7 +197,11 @@ async fn list_folder(
         serializable: consistency.serializable,
         names_only: false,
     };
-    let mut part = rest.handle.folder(caller, request).await.map_err(|error| page.problem(error))?;
+    let mut part = rest
+        .handle
+        .folder(caller, request)
+        .await
+        .map_err(|error| page.problem(error))?;
     let bytes_of_entry = |entry: &Entry| match entry {
         Entry::Key(kv) => bytes_of([kv]),
         Entry::Folder { prefix, .. } => prefix.len(),
@@ -165,16 +212,27 @@ async fn list_folder(
             Entry::Key(kv) => &kv.value[..],
             Entry::Folder { .. } => &[],
         }));
-        part.next = part.entries.get(fitting).map(start_of).cloned().or(part.next);
+        part.next = part
+            .entries
+            .get(fitting)
+            .map(start_of)
+            .cloned()
+            .or(part.next);
         part.entries.truncate(fitting);
-        let (mut items, mut folders) = (Vec::new(), Vec::new());
+        let mut items = Vec::new();
+        let mut folders = Vec::new();
         for entry in part.entries {
             match entry {
                 Entry::Key(kv) => items.push(wanted.document(&kv)),
                 Entry::Folder { prefix, keys } => {
                     let managed = is_managed(&prefix);
                     let (prefix, prefix_encoding) = show_key(&prefix);
-                    folders.push(KeyFolder { prefix, prefix_encoding, keys: keys.unwrap_or(0), managed });
+                    folders.push(KeyFolder {
+                        prefix,
+                        prefix_encoding,
+                        keys: keys.unwrap_or(0),
+                        managed,
+                    });
                 }
             }
         }
@@ -183,7 +241,14 @@ async fn list_folder(
             items,
             folders: Some(folders),
             remaining: None,
-            next_page_token: part.next.map(|after| PageToken { revision, prefix, after }.encode()),
+            next_page_token: part.next.map(|after| {
+                PageToken {
+                    revision,
+                    prefix,
+                    after,
+                }
+                .encode()
+            }),
             revision: revision.get(),
             cursor: rest.cursor(revision).to_string(),
         };

@@ -45,33 +45,51 @@ impl ReadConsistency {
     pub(crate) fn of(query: &mut Query) -> Result<Self, Problem> {
         let choices = [("linearizable", false), ("stale", true)];
         let serializable = query.choice("consistency", &choices)?.unwrap_or(false);
-        let mut revision = |name| query.positive(name).map(|revision| revision.map_or(Revision::ZERO, Revision::new));
-        Ok(Self { serializable, revision: revision("revision")?, min_revision: revision("min_revision")? })
+        let mut revision = |name| {
+            query
+                .positive(name)
+                .map(|revision| revision.map_or(Revision::ZERO, Revision::new))
+        };
+        Ok(Self {
+            serializable,
+            revision: revision("revision")?,
+            min_revision: revision("min_revision")?,
+        })
     }
 
-    /// Waits until this member has reached `min_revision`. It contacts other members only if it is behind.
+    /// Waits until this member has reached `min_revision`. It contacts other members only if it is
+    /// behind.
     pub(crate) async fn wait_for_min_revision(self, rest: &Rest) -> Result<(), Problem> {
         if self.min_revision <= rest.handle.revision() {
             return Ok(());
         }
-        rest.handle.confirm_reads().await.map_err(Problem::of_read)?;
+        rest.handle
+            .confirm_reads()
+            .await
+            .map_err(Problem::of_read)?;
         if self.min_revision <= rest.handle.revision() {
             return Ok(());
         }
-        let detail = format!("the store has not reached min_revision, which is {}", self.min_revision);
+        let detail = format!(
+            "the store has not reached min_revision, which is {}",
+            self.min_revision
+        );
         Err(Problem::new(Kind::RevisionInFuture, detail))
     }
 
     /// A read of `range` with this consistency.
     pub(crate) fn read(self, range: KeyRange) -> RangeRequest {
-        RangeRequest { serializable: self.serializable, ..RangeRequest::new(range).at(self.revision) }
+        RangeRequest {
+            serializable: self.serializable,
+            ..RangeRequest::new(range).at(self.revision)
+        }
     }
 }
 
 /// Shows the value of a key: its stored bytes, or a document with `Accept: application/json`.
 ///
-/// With `wait` and `If-None-Match`, the request waits for a change, and the answer is 304 if none comes. With `wait`
-/// alone, it waits until the key exists.
+/// With `wait` and `If-None-Match`, the request waits for a change, and the answer is 304 if none
+/// comes. With `wait` alone, it waits until the key exists.
 #[utoipa::path(
     get,
     path = "/kv/{*key}",
@@ -112,18 +130,28 @@ pub(crate) async fn show(
     let unless = Tags::parse(&headers, &IF_NONE_MATCH)?;
     if !wait.is_zero() {
         if consistency.revision.get() > 0 {
-            return Err(Problem::invalid("give either \"wait\" or \"revision\": a past revision does not change"));
+            return Err(Problem::invalid(
+                "give either \"wait\" or \"revision\": a past revision does not change",
+            ));
         }
         let is_news = |keys: &Keys| match (keys.first_created(), &unless) {
             (Some(kv), Some(known)) => !known.matches(kv.mod_revision),
             (found, known) => found.is_some() || known.is_some(),
         };
         let range = KeyRange::Single(key.clone());
-        let news = rest.handle.wait_until(&caller, range, wait, |keys| is_news(keys).then_some(()));
-        rest.unless_stopping(news).await?.map_err(Problem::of_read)?;
+        let news = rest
+            .handle
+            .wait_until(&caller, range, wait, |keys| is_news(keys).then_some(()));
+        rest.unless_stopping(news)
+            .await?
+            .map_err(Problem::of_read)?;
     }
     consistency.wait_for_min_revision(&rest).await?;
-    let read = rest.handle.range(&caller, consistency.read(KeyRange::Single(key))).await.map_err(Problem::of_read)?;
+    let read = rest
+        .handle
+        .range(&caller, consistency.read(KeyRange::Single(key)))
+        .await
+        .map_err(Problem::of_read)?;
     let Some(kv) = read.kvs.into_iter().next() else {
         return Err(Problem::new(Kind::KeyNotFound, "there is no such key").seen_at(read.revision));
     };
@@ -131,10 +159,23 @@ pub(crate) async fn show(
     let mut response = if is_known {
         StatusCode::NOT_MODIFIED.into_response()
     } else if accepts(&headers, "application/json") {
-        let is_present = kv.lease.is_some() && !consistency.serializable && consistency.revision == Revision::ZERO;
-        let expires_in = if is_present { expires_in(&rest, &kv).await } else { None };
-        let answer = || json_response(&KeyDocument { expires_in, ..wanted.document(&kv) });
-        rest.rendering.run_for(&caller, kv.value.len(), answer).await
+        let is_present = kv.lease.is_some()
+            && !consistency.serializable
+            && consistency.revision == Revision::ZERO;
+        let expires_in = if is_present {
+            expires_in(&rest, &kv).await
+        } else {
+            None
+        };
+        let answer = || {
+            json_response(&KeyDocument {
+                expires_in,
+                ..wanted.document(&kv)
+            })
+        };
+        rest.rendering
+            .run_for(&caller, kv.value.len(), answer)
+            .await
     } else {
         raw(&kv)
     };
@@ -147,12 +188,18 @@ pub(crate) async fn show(
     Ok(response)
 }
 
-/// An answer with the stored bytes. The headers keep browsers from running them, because any client can store a page
-/// there.
+/// An answer with the stored bytes. The headers keep browsers from running them, because any client
+/// can store a page there.
 fn raw(kv: &KeyValue) -> Response {
     let headers = [
-        (CONTENT_TYPE, HeaderValue::from_static("application/octet-stream")),
-        (HeaderName::from_static("x-content-type-options"), HeaderValue::from_static("nosniff")),
+        (
+            CONTENT_TYPE,
+            HeaderValue::from_static("application/octet-stream"),
+        ),
+        (
+            HeaderName::from_static("x-content-type-options"),
+            HeaderValue::from_static("nosniff"),
+        ),
     ];
     (headers, Body::from(kv.value.clone())).into_response()
 }

@@ -1,7 +1,7 @@
 //! Snapshots for watches: all watched keys at one revision, read in parts.
 //!
-//! The first part determines the revision. The number of keys is limited: every part counts the rest of the range, so
-//! the work grows with the square of the number of parts.
+//! The first part determines the revision. The number of keys is limited: every part counts the
+//! rest of the range, so the work grows with the square of the number of parts.
 
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, RangeRequest, Revision};
@@ -62,18 +62,38 @@ pub(crate) async fn next_part(
 ) -> Result<SnapshotPart, Problem> {
     let from_here = KeyRange::from_wire(start, options.range.range_end());
     // The first read has confirmed the revision, and this member has applied it.
-    let request = RangeRequest { serializable: true, ..RangeRequest::new(from_here).at(revision) };
+    let request = RangeRequest {
+        serializable: true,
+        ..RangeRequest::new(from_here).at(revision)
+    };
     let (part, _) = read(rest, options, request).await?;
     Ok(SnapshotPart { revision, ..part })
 }
 
-async fn read(rest: &Rest, options: &WatchOptions, request: RangeRequest) -> Result<(SnapshotPart, i64), Problem> {
-    let read = rest.handle.first_of_range(&options.caller, request.with_limit(PIECE_KEYS)).await;
+async fn read(
+    rest: &Rest,
+    options: &WatchOptions,
+    request: RangeRequest,
+) -> Result<(SnapshotPart, i64), Problem> {
+    let read = rest
+        .handle
+        .first_of_range(&options.caller, request.with_limit(PIECE_KEYS))
+        .await;
     let mut read = read.map_err(Problem::of_read)?;
     let bytes = bytes_of(&read.kvs);
     render(bytes, || options.wanted.cut(&mut read));
     let last = read.kvs.last().filter(|_| read.more);
     let next = last.map(|kv| Bytes::from([kv.key.as_ref(), &[0]].concat()));
-    let memory = rest.count_kept(&options.caller, options.range.start(), bytes).map_err(Problem::of_read)?;
-    Ok((SnapshotPart { kvs: read.kvs, revision: read.revision, next, memory }, read.count))
+    let memory = rest
+        .count_kept(&options.caller, options.range.start(), bytes)
+        .map_err(Problem::of_read)?;
+    Ok((
+        SnapshotPart {
+            kvs: read.kvs,
+            revision: read.revision,
+            next,
+            memory,
+        },
+        read.count,
+    ))
 }

@@ -19,13 +19,15 @@ use crate::request::request_id::RequestId;
 use crate::request::value::RequestedEncoding;
 use crate::state::Rest;
 
-/// Watches a key, or all keys of a prefix: sends a snapshot, and then one event for each revision that changes them.
+/// Watches a key, or all keys of a prefix: sends a snapshot, and then one event for each revision
+/// that changes them.
 ///
-/// Events: `snapshot` (the keys at a revision, if the request has no cursor), `change` (all changes of one revision),
-/// `progress` (nothing changed up to here), `reset` (the cursor cannot be used; has a snapshot and the reason),
-/// `goaway` (the server stops; connect again). An event that would be too large comes in several events named `part`
-/// without an id. The event with the id completes them. The id is a cursor: send the last one in `Last-Event-ID` or
-/// `cursor`, and the stream resumes without losing or repeating a change.
+/// Events: `snapshot` (the keys at a revision, if the request has no cursor), `change` (all changes
+/// of one revision), `progress` (nothing changed up to here), `reset` (the cursor cannot be used;
+/// has a snapshot and the reason), `goaway` (the server stops; connect again). An event that would
+/// be too large comes in several events named `part` without an id. The event with the id completes
+/// them. The id is a cursor: send the last one in `Last-Event-ID` or `cursor`, and the stream
+/// resumes without losing or repeating a change.
 #[utoipa::path(
     get,
     path = "/watch",
@@ -50,9 +52,16 @@ pub(crate) async fn watch(
     let wanted = RequestedEncoding::of(&mut query)?;
     let since = StreamStart::of_request(&headers, &mut query)?;
     query.finish()?;
-    let options = WatchOptions { caller, range, wanted, request_id: request_id.to_string() };
+    let options = WatchOptions {
+        caller,
+        range,
+        wanted,
+        request_id: request_id.to_string(),
+    };
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
-    let stream = rest.unless_stopping(KeyStream::open(rest.clone(), options, since)).await??;
+    let stream = rest
+        .unless_stopping(KeyStream::open(rest.clone(), options, since))
+        .await??;
     Ok(respond(framing, stream))
 }
 
@@ -61,7 +70,9 @@ fn range(query: &mut Query) -> Result<KeyRange, Problem> {
         (Some(prefix), None) => Ok(KeyRange::prefix(prefix)),
         (None, Some(key)) if key.is_empty() => Err(Problem::invalid("the key is empty")),
         (None, Some(key)) => Ok(KeyRange::Single(key)),
-        (None, None) | (Some(_), Some(_)) => Err(Problem::invalid("give either \"prefix\" or \"key\"")),
+        (None, None) | (Some(_), Some(_)) => {
+            Err(Problem::invalid("give either \"prefix\" or \"key\""))
+        }
     }
 }
 

@@ -1,10 +1,13 @@
-//! The event stream of a watch on keys: a snapshot and then changes, or changes after a cursor, or a reset.
+//! The event stream of a watch on keys: a snapshot and then changes, or changes after a cursor, or
+//! a reset.
 //!
-//! - Every revision that touches the keys is sent once, in order, and ends with an event that has an id (`changes.rs`).
-//!   The client gets a cursor only after all changes up to it.
-//! - A change is never skipped. If the history is compacted, a `reset` sends the whole state with the reason.
-//! - The memory for a slow client is bounded. The hub fills one queue, and reads the rest from history when the client
-//!   catches up. If that history is compacted meanwhile, the client gets a reset.
+//! - Every revision that touches the keys is sent once, in order, and ends with an event that has
+//!   an id (`changes.rs`). The client gets a cursor only after all changes up to it.
+//! - A change is never skipped. If the history is compacted, a `reset` sends the whole state with
+//!   the reason.
+//! - The memory for a slow client is bounded. The hub fills one queue, and reads the rest from
+//!   history when the client catches up. If that history is compacted meanwhile, the client gets a
+//!   reset.
 
 use model::{KeyValue, Revision};
 use node::{ReaderId, WatchMessage, WatchRequest, WatchStream};
@@ -50,9 +53,15 @@ pub(crate) struct Reset {
 #[derive(Debug)]
 enum Phase {
     /// The stream sends a snapshot.
-    Snapshot { reset: Option<CursorReset>, part: SnapshotPart },
+    Snapshot {
+        reset: Option<CursorReset>,
+        part: SnapshotPart,
+    },
     /// The stream sends changes.
-    Live { stream: WatchStream, pending: Option<PendingChanges> },
+    Live {
+        stream: WatchStream,
+        pending: Option<PendingChanges>,
+    },
     /// The stream has ended.
     Over,
 }
@@ -69,13 +78,30 @@ pub(crate) struct KeyStream {
 
 impl KeyStream {
     /// Opens the stream. All refusals happen here, while the answer can still have a status.
-    pub(crate) async fn open(rest: Rest, options: WatchOptions, since: StreamStart) -> Result<Self, Problem> {
-        rest.handle.confirm_reads().await.map_err(Problem::of_read)?;
-        rest.handle.auth().permit_read(&options.caller, &options.range).map_err(Problem::of_read)?;
+    pub(crate) async fn open(
+        rest: Rest,
+        options: WatchOptions,
+        since: StreamStart,
+    ) -> Result<Self, Problem> {
+        rest.handle
+            .confirm_reads()
+            .await
+            .map_err(Problem::of_read)?;
+        rest.handle
+            .auth()
+            .permit_read(&options.caller, &options.range)
+            .map_err(Problem::of_read)?;
         let heartbeat = Heartbeat::new(rest.draining.clone(), options.caller.expires_at());
-        let heartbeat = heartbeat.while_readable(&rest.handle, &options.caller, options.range.clone());
+        let heartbeat =
+            heartbeat.while_readable(&rest.handle, &options.caller, options.range.clone());
         let sent = Revision::ZERO;
-        let mut stream = Self { rest, options, phase: Phase::Over, sent, heartbeat };
+        let mut stream = Self {
+            rest,
+            options,
+            phase: Phase::Over,
+            sent,
+            heartbeat,
+        };
         stream.phase = match since.check(stream.rest.epoch(), stream.rest.handle.revision()) {
             Ok(cursor) => stream.live_after(cursor.revision).await,
             Err(reset) => stream.restart(reset).await?,
@@ -84,40 +110,70 @@ impl KeyStream {
     }
 
     async fn restart(&self, reset: Option<CursorReset>) -> Result<Phase, Problem> {
-        Ok(Phase::Snapshot { reset, part: snapshot::begin(&self.rest, &self.options).await? })
+        Ok(Phase::Snapshot {
+            reset,
+            part: snapshot::begin(&self.rest, &self.options).await?,
+        })
     }
 
     async fn live_after(&mut self, revision: Revision) -> Phase {
         self.sent = revision;
         let stream = self.rest.handle.watch(QUEUED_MESSAGES);
         stream.set_reader(ReaderId::of_user(self.options.caller.tenant()));
-        stream.create(WatchRequest::new(self.options.range.clone()).starting_at(revision.next())).await;
-        Phase::Live { stream, pending: None }
+        stream
+            .create(WatchRequest::new(self.options.range.clone()).starting_at(revision.next()))
+            .await;
+        Phase::Live {
+            stream,
+            pending: None,
+        }
     }
 
     /// Renders a part of a snapshot, and reads the next one.
     async fn send_part(&mut self, reset: Option<CursorReset>, part: SnapshotPart) -> Frame {
-        let SnapshotPart { kvs, revision, next, memory: _memory } = part;
+        let SnapshotPart {
+            kvs,
+            revision,
+            next,
+            memory: _memory,
+        } = part;
         let Some(start) = next else {
             self.phase = self.live_after(revision).await;
-            return self.render(&kvs, revision, |snapshot| self.complete(reset, snapshot)).await;
+            return self
+                .render(&kvs, revision, |snapshot| self.complete(reset, snapshot))
+                .await;
         };
         match snapshot::next_part(&self.rest, &self.options, start, revision).await {
             Ok(part) => {
                 self.phase = Phase::Snapshot { reset, part };
-                self.render(&kvs, revision, |snapshot| Frame::event("part", &snapshot)).await
+                self.render(&kvs, revision, |snapshot| Frame::event("part", &snapshot))
+                    .await
             }
             Err(problem) => self.fail(problem),
         }
     }
 
     /// Renders keys of a snapshot as an event.
-    async fn render(&self, kvs: &[KeyValue], revision: Revision, event: impl FnOnce(Snapshot) -> Frame) -> Frame {
+    async fn render(
+        &self,
+        kvs: &[KeyValue],
+        revision: Revision,
+        event: impl FnOnce(Snapshot) -> Frame,
+    ) -> Frame {
         let render = || {
-            let items = kvs.iter().map(|kv| self.options.wanted.document(kv)).collect();
-            event(Snapshot { revision: revision.get(), items })
+            let items = kvs
+                .iter()
+                .map(|kv| self.options.wanted.document(kv))
+                .collect();
+            event(Snapshot {
+                revision: revision.get(),
+                items,
+            })
         };
-        self.rest.rendering.run_for(&self.options.caller, bytes_of(kvs), render).await
+        self.rest
+            .rendering
+            .run_for(&self.options.caller, bytes_of(kvs), render)
+            .await
     }
 
     /// The event that completes a snapshot.
@@ -127,15 +183,28 @@ impl KeyStream {
             return Frame::event("snapshot", &snapshot).resumable(&to);
         };
         let Snapshot { revision, items } = snapshot;
-        Frame::event("reset", &Reset { reason, from, to: to.to_string(), revision, items }).resumable(&to)
+        Frame::event(
+            "reset",
+            &Reset {
+                reason,
+                from,
+                to: to.to_string(),
+                revision,
+                items,
+            },
+        )
+        .resumable(&to)
     }
 
-    /// Ends the stream with a problem. If the cause persists, the client gets it as a proper answer when it connects
-    /// again.
+    /// Ends the stream with a problem. If the cause persists, the client gets it as a proper answer
+    /// when it connects again.
     fn fail(&mut self, problem: Problem) -> Frame {
         self.phase = Phase::Over;
         let revision = self.rest.handle.revision();
-        Frame::event("problem", &problem.into_document(self.options.request_id.clone(), revision))
+        Frame::event(
+            "problem",
+            &problem.into_document(self.options.request_id.clone(), revision),
+        )
     }
 
     /// Processes a message of the hub. Returns an event if there is one for the client.
@@ -150,13 +219,21 @@ impl KeyStream {
             }
             WatchMessage::Progress { revision, .. } if revision > self.sent => {
                 self.sent = revision;
-                let progress = Progress { revision: revision.get() };
+                let progress = Progress {
+                    revision: revision.get(),
+                };
                 Some(Frame::event("progress", &progress).resumable(&self.rest.cursor(revision)))
             }
             WatchMessage::Progress { .. } => None,
             WatchMessage::Compacted { .. } => {
                 let from = self.rest.cursor(self.sent).to_string();
-                match self.restart(Some(CursorReset { reason: ResetReason::Compacted, from })).await {
+                match self
+                    .restart(Some(CursorReset {
+                        reason: ResetReason::Compacted,
+                        from,
+                    }))
+                    .await
+                {
                     Ok(phase) => {
                         self.phase = phase;
                         None
@@ -164,8 +241,8 @@ impl KeyStream {
                     Err(problem) => Some(self.fail(problem)),
                 }
             }
-            // The range is not empty and nothing here cancels the watcher, so neither should happen. Ends the stream;
-            // the client connects again.
+            // The range is not empty and nothing here cancels the watcher, so neither should
+            // happen. Ends the stream; the client connects again.
             WatchMessage::CreateRefused { .. } | WatchMessage::Canceled { .. } => {
                 self.phase = Phase::Over;
                 Some(self.heartbeat.closing_event())
@@ -175,7 +252,9 @@ impl KeyStream {
 
     /// The next part of the last message.
     async fn next_change(&mut self) -> Option<Frame> {
-        let Phase::Live { pending, .. } = &mut self.phase else { return None };
+        let Phase::Live { pending, .. } = &mut self.phase else {
+            return None;
+        };
         let (frame, revision) = pending.as_mut()?.next(&self.rest, &self.options).await?;
         self.sent = revision.unwrap_or(self.sent);
         Some(frame)
@@ -196,7 +275,10 @@ impl Source for KeyStream {
                     if matches!(beat, Awaited::Idle) {
                         stream.request_progress().await;
                     }
-                    self.phase = Phase::Live { stream, pending: None };
+                    self.phase = Phase::Live {
+                        stream,
+                        pending: None,
+                    };
                     match beat {
                         Awaited::Ready(Some(message)) => {
                             if let Some(frame) = self.process(message).await {

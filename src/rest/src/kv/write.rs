@@ -1,5 +1,5 @@
-//! Writes and deletes keys. The conditions of a request become comparisons in the same transaction, so check and write
-//! are atomic.
+//! Writes and deletes keys. The conditions of a request become comparisons in the same transaction,
+//! so check and write are atomic.
 
 use axum::body::Body;
 use axum::http::header::{ETAG, IF_MATCH, IF_NONE_MATCH};
@@ -7,8 +7,8 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use model::{
-    Compare, CompareResult, DeleteRequest, KeyRange, LeaseId, Op, OpResponse, Operand, PutRequest, RangeRequest,
-    Revision, TxnRequest, TxnResponse,
+    Compare, CompareResult, DeleteRequest, KeyRange, LeaseId, Op, OpResponse, Operand, PutRequest,
+    RangeRequest, Revision, TxnRequest, TxnResponse,
 };
 use recipes::PutExpiringOutcome;
 use recipes::names::SessionId;
@@ -81,31 +81,63 @@ pub(crate) async fn put(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let session = query.text("session")?.map(|id| SessionId::parse(&id)).transpose()?;
+    let session = query
+        .text("session")?
+        .map(|id| SessionId::parse(&id))
+        .transpose()?;
     let ttl = query.span("ttl")?.map(ttl_seconds).transpose()?;
     query.finish()?;
     if ttl.is_some() && session.is_some() {
-        return Err(Problem::invalid("ttl and session exclude each other: send one of them"));
+        return Err(Problem::invalid(
+            "ttl and session exclude each other: send one of them",
+        ));
     }
     let conditions = conditions(&headers, &key)?;
-    let value = body::read(body, rest.handle.config().request_bytes_max, Kind::ValueTooLarge).await?;
+    let value = body::read(
+        body,
+        rest.handle.config().request_bytes_max,
+        Kind::ValueTooLarge,
+    )
+    .await?;
     let (revision, created, ttl) = if let Some(ttl) = ttl {
         put_expiring(&rest, caller, (key.clone(), value), ttl, &headers).await?
     } else {
         let lease = session.map_or(LeaseId::NONE, SessionId::lease);
-        let put = PutRequest { key: key.clone(), value, lease, prev_kv: true, ..PutRequest::default() };
+        let put = PutRequest {
+            key: key.clone(),
+            value,
+            lease,
+            prev_kv: true,
+            ..PutRequest::default()
+        };
         let done = write_if(&rest, caller, &key, conditions, Op::Put(put)).await?;
-        let created = matches!(done.responses.first(), Some(OpResponse::Put(put)) if put.previous.is_none());
+        let created =
+            matches!(done.responses.first(), Some(OpResponse::Put(put)) if put.previous.is_none());
         (done.revision, created, None)
     };
-    let status = if created { StatusCode::CREATED } else { StatusCode::OK };
+    let status = if created {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
+    };
     let (key, key_encoding) = show_key(&key);
-    let written = WrittenKey { key, key_encoding, mod_revision: revision.get(), created, ttl };
-    Ok(reply(status, revision, [(ETAG, format!("\"{revision}\""))], &written))
+    let written = WrittenKey {
+        key,
+        key_encoding,
+        mod_revision: revision.get(),
+        created,
+        ttl,
+    };
+    Ok(reply(
+        status,
+        revision,
+        [(ETAG, format!("\"{revision}\""))],
+        &written,
+    ))
 }
 
-/// Writes a key that expires after `ttl` seconds, under the conditions in the headers. Returns the revision, whether
-/// the key is new, and its TTL.
+/// Writes a key that expires after `ttl` seconds, under the conditions in the headers. Returns the
+/// revision, whether the key is new, and its TTL.
 async fn put_expiring(
     rest: &Rest,
     caller: Caller,
@@ -113,11 +145,21 @@ async fn put_expiring(
     ttl: i64,
     headers: &HeaderMap,
 ) -> Result<(Revision, bool, Option<Span>), Problem> {
-    let put = rest.handle.leases().put_expiring(caller.0, written, ttl, expectations(headers)?).await;
+    let put = rest
+        .handle
+        .leases()
+        .put_expiring(caller.0, written, ttl, expectations(headers)?)
+        .await;
     match put.map_err(Problem::of_write)? {
-        (revision, ttl, PutExpiringOutcome::Written { is_new }) => Ok((revision, is_new, Lifetime::of_ttl(ttl).ttl)),
-        (revision, _, PutExpiringOutcome::Conflict { current }) => Err(conflict("the key", current, revision)),
-        (_, _, PutExpiringOutcome::LeaseExists) => unreachable!("the member answers that with a rejection"),
+        (revision, ttl, PutExpiringOutcome::Written { is_new }) => {
+            Ok((revision, is_new, Lifetime::of_ttl(ttl).ttl))
+        }
+        (revision, _, PutExpiringOutcome::Conflict { current }) => {
+            Err(conflict("the key", current, revision))
+        }
+        (_, _, PutExpiringOutcome::LeaseExists) => {
+            unreachable!("the member answers that with a rejection")
+        }
     }
 }
 
@@ -144,7 +186,10 @@ pub(crate) async fn delete(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let conditions = conditions(&headers, &key)?;
-    let delete = DeleteRequest { range: KeyRange::Single(key.clone()), prev_kv: false };
+    let delete = DeleteRequest {
+        range: KeyRange::Single(key.clone()),
+        prev_kv: false,
+    };
     let done = write_if(&rest, caller, &key, conditions, Op::Delete(delete)).await?;
     Ok(no_content(done.revision))
 }
@@ -157,22 +202,42 @@ async fn write_if(
     conditions: Vec<Compare>,
     op: Op,
 ) -> Result<TxnResponse, Problem> {
-    let look = RangeRequest { keys_only: true, ..RangeRequest::new(KeyRange::Single(key.clone())) };
-    let txn = TxnRequest { compares: conditions, success: vec![op], failure: vec![Op::Range(look)] };
-    let done = rest.handle.txn(caller.0, txn).await.map_err(Problem::of_write)?;
+    let look = RangeRequest {
+        keys_only: true,
+        ..RangeRequest::new(KeyRange::Single(key.clone()))
+    };
+    let txn = TxnRequest {
+        compares: conditions,
+        success: vec![op],
+        failure: vec![Op::Range(look)],
+    };
+    let done = rest
+        .handle
+        .txn(caller.0, txn)
+        .await
+        .map_err(Problem::of_write)?;
     if done.succeeded {
         return Ok(done);
     }
     let current = match done.responses.first() {
-        Some(OpResponse::Range(range)) => range.kvs.first().map_or(Revision::ZERO, |kv| kv.mod_revision),
-        Some(OpResponse::Put(_) | OpResponse::Delete(_) | OpResponse::Txn(_)) | None => Revision::ZERO,
+        Some(OpResponse::Range(range)) => range
+            .kvs
+            .first()
+            .map_or(Revision::ZERO, |kv| kv.mod_revision),
+        Some(OpResponse::Put(_) | OpResponse::Delete(_) | OpResponse::Txn(_)) | None => {
+            Revision::ZERO
+        }
     };
     Err(conflict("the key", current, done.revision))
 }
 
 /// The comparisons for `If-Match` and `If-None-Match`. A missing key has create and mod revision 0.
 fn conditions(headers: &HeaderMap, key: &Bytes) -> Result<Vec<Compare>, Problem> {
-    let compare = |result, operand| Compare { range: KeyRange::Single(key.clone()), result, operand };
+    let compare = |result, operand| Compare {
+        range: KeyRange::Single(key.clone()),
+        result,
+        operand,
+    };
     let mut compares = Vec::new();
     for (header, listed, any) in [
         (IF_MATCH, CompareResult::Equal, CompareResult::NotEqual),
@@ -196,15 +261,34 @@ mod tests {
     fn compares(name: HeaderName, value: &'static str) -> Vec<(CompareResult, Operand)> {
         let headers = HeaderMap::from_iter([(name, HeaderValue::from_static(value))]);
         let compares = conditions(&headers, &Bytes::from_static(b"k")).unwrap();
-        compares.into_iter().map(|compare| (compare.result, compare.operand)).collect()
+        compares
+            .into_iter()
+            .map(|compare| (compare.result, compare.operand))
+            .collect()
     }
 
     #[test]
     fn conditions_become_comparisons() {
-        assert_eq!(compares(IF_MATCH, "\"7\""), [(CompareResult::Equal, Operand::Mod(7))]);
-        assert_eq!(compares(IF_MATCH, "*"), [(CompareResult::NotEqual, Operand::Create(0))]);
-        assert_eq!(compares(IF_NONE_MATCH, "*"), [(CompareResult::Equal, Operand::Create(0))]);
-        assert_eq!(compares(IF_NONE_MATCH, "\"7\""), [(CompareResult::NotEqual, Operand::Mod(7))]);
-        assert!(conditions(&HeaderMap::new(), &Bytes::from_static(b"k")).unwrap().is_empty());
+        assert_eq!(
+            compares(IF_MATCH, "\"7\""),
+            [(CompareResult::Equal, Operand::Mod(7))]
+        );
+        assert_eq!(
+            compares(IF_MATCH, "*"),
+            [(CompareResult::NotEqual, Operand::Create(0))]
+        );
+        assert_eq!(
+            compares(IF_NONE_MATCH, "*"),
+            [(CompareResult::Equal, Operand::Create(0))]
+        );
+        assert_eq!(
+            compares(IF_NONE_MATCH, "\"7\""),
+            [(CompareResult::NotEqual, Operand::Mod(7))]
+        );
+        assert!(
+            conditions(&HeaderMap::new(), &Bytes::from_static(b"k"))
+                .unwrap()
+                .is_empty()
+        );
     }
 }

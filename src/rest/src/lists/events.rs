@@ -1,8 +1,9 @@
 //! Event streams of lists: the entries, and then their changes.
 //!
-//! Changes are batched, so that a busy namespace costs each client only a few events a second. An event has the entries
-//! as they are when it is sent. Changes for a slow client wait in the store's history, not in memory. The names of
-//! unsent entries count for the user, as the keys that it follows. Above that limit, a stream ends with a problem.
+//! Changes are batched, so that a busy namespace costs each client only a few events a second. An
+//! event has the entries as they are when it is sent. Changes for a slow client wait in the store's
+//! history, not in memory. The names of unsent entries count for the user, as the keys that it
+//! follows. Above that limit, a stream ends with a problem.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +14,9 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
 use model::{KeyRange, Rejection, Revision};
-use node::{Error, FolderRequest, MemoryReservation, ReaderId, WatchMessage, WatchRequest, WatchStream};
+use node::{
+    Error, FolderRequest, MemoryReservation, ReaderId, WatchMessage, WatchRequest, WatchStream,
+};
 use recipes::ResourceKind;
 use recipes::names::Namespace;
 use serde::Serialize;
@@ -46,7 +49,8 @@ const ITEMS_MAX: usize = 500;
 /// Shortest time between two events with changes, unless there are more changes than fit in one.
 const PACE: Duration = Duration::from_millis(300);
 
-/// Maximum number of changed entries that wait to be sent. At the limit, the stream reads no more changes.
+/// Maximum number of changed entries that wait to be sent. At the limit, the stream reads no more
+/// changes.
 const CHANGED_MAX: usize = 10_000;
 
 /// Interval of progress events on a quiet stream.
@@ -62,8 +66,11 @@ const ENTRY_BYTES: usize = 64;
 const QUEUED_MESSAGES: usize = 16;
 
 /// The lists, by the value of `kind`. `None` is the list of sessions.
-const CHOICES: [(&str, Option<ResourceKind>); 3] =
-    [("locks", Some(ResourceKind::Locks)), ("elections", Some(ResourceKind::Elections)), ("sessions", None)];
+const CHOICES: [(&str, Option<ResourceKind>); 3] = [
+    ("locks", Some(ResourceKind::Locks)),
+    ("elections", Some(ResourceKind::Elections)),
+    ("sessions", None),
+];
 
 /// An entry, in the same form as in the list.
 #[derive(Debug, Serialize, ToSchema)]
@@ -98,12 +105,14 @@ pub(crate) struct ListChange {
     pub(crate) revision: i64,
 }
 
-/// Follows the locks, the elections or the sessions of the namespace: sends the list, and then its changes.
+/// Follows the locks, the elections or the sessions of the namespace: sends the list, and then its
+/// changes.
 ///
-/// Events: `snapshot` (the list; a long one begins with events named `part`), `change` (`items` that are new or
-/// changed, and the names of removed ones in `gone`; a few events a second at most), `progress` (nothing changed up to
-/// here), `reset` (the cursor cannot be used; a `snapshot` follows), `goaway` (the server stops; connect again). The id
-/// is a cursor: send the last one in `Last-Event-ID` or `cursor`, and the stream starts with the changes since then.
+/// Events: `snapshot` (the list; a long one begins with events named `part`), `change` (`items`
+/// that are new or changed, and the names of removed ones in `gone`; a few events a second at
+/// most), `progress` (nothing changed up to here), `reset` (the cursor cannot be used; a `snapshot`
+/// follows), `goaway` (the server stops; connect again). The id is a cursor: send the last one in
+/// `Last-Event-ID` or `cursor`, and the stream starts with the changes since then.
 #[utoipa::path(
     get,
     path = "/events",
@@ -124,7 +133,9 @@ pub(crate) async fn follow(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let kind = query.choice("kind", &CHOICES)?;
-    let kind = kind.ok_or_else(|| Problem::invalid("parameter \"kind\" is missing: locks, elections or sessions"))?;
+    let kind = kind.ok_or_else(|| {
+        Problem::invalid("parameter \"kind\" is missing: locks, elections or sessions")
+    })?;
     let since = StreamStart::of_request(&headers, &mut query)?;
     query.finish()?;
     if namespace.is_verbatim() {
@@ -134,7 +145,12 @@ pub(crate) async fn follow(
         Some(kind) => kind.names_in(&namespace).unwrap_or_default().into(),
         None => namespace.session_records(),
     };
-    let list = List { caller, namespace, kind, prefix };
+    let list = List {
+        caller,
+        namespace,
+        kind,
+        prefix,
+    };
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
     let stream = ListStream::open(rest.clone(), list, since, request_id.to_string());
     Ok(respond(framing, rest.unless_stopping(stream).await??))
@@ -154,28 +170,45 @@ impl List {
     /// The escaped name of the entry to which a key belongs.
     fn name_in(&self, key: &[u8]) -> Bytes {
         let name = &key[self.prefix.len()..];
-        let end = name.iter().position(|byte| *byte == b'/').unwrap_or(name.len());
+        let end = name
+            .iter()
+            .position(|byte| *byte == b'/')
+            .unwrap_or(name.len());
         Bytes::copy_from_slice(&name[..end])
     }
 
     /// The entry with this name at a revision that this member has applied, if it exists.
-    async fn item(&self, rest: &Rest, name: &[u8], revision: Revision) -> Result<Option<ListItem>, Error> {
+    async fn item(
+        &self,
+        rest: &Rest,
+        name: &[u8],
+        revision: Revision,
+    ) -> Result<Option<ListItem>, Error> {
         let at = rest.at(&self.caller, revision);
         let Some(kind) = self.kind else {
             let record = at.key([&self.prefix, name].concat().into()).await?;
             let session = record.and_then(|kv| session_of(rest, &self.prefix, &kv, revision));
             return Ok(session.map(ListItem::Session));
         };
-        let resource = name_of(name).and_then(|name| Resource::new(self.namespace.clone(), kind, &name).ok());
-        let Some(resource) = resource else { return Ok(None) };
+        let resource =
+            name_of(name).and_then(|name| Resource::new(self.namespace.clone(), kind, &name).ok());
+        let Some(resource) = resource else {
+            return Ok(None);
+        };
         if kind == ResourceKind::Elections {
             return Ok(Election::read(at, resource).await?.map(ListItem::Election));
         }
         Ok(Lock::read(at, resource).await?.map(ListItem::Lock))
     }
 
-    /// The part of the list that begins at `from`, and the start of the next part. Revision zero is the newest.
-    async fn part(&self, rest: &Rest, from: Bytes, revision: Revision) -> Result<(ListPart, Option<Bytes>), Error> {
+    /// The part of the list that begins at `from`, and the start of the next part. Revision zero is
+    /// the newest.
+    async fn part(
+        &self,
+        rest: &Rest,
+        from: Bytes,
+        revision: Revision,
+    ) -> Result<(ListPart, Option<Bytes>), Error> {
         let request = FolderRequest {
             prefix: self.prefix.clone(),
             delimiter: Bytes::from_static(b"/"),
@@ -186,16 +219,29 @@ impl List {
             names_only: true,
         };
         let found = rest.handle.folder(&self.caller, request).await?;
-        let (mut items, mut size, mut next) = (Vec::new(), PageSize::default(), found.next);
+        let mut items = Vec::new();
+        let mut size = PageSize::default();
+        let mut next = found.next;
         for entry in &found.entries {
             if size.is_full() {
                 next = Some(start_of(entry).clone());
                 break;
             }
-            items.extend(size.count(self.item(rest, &self.name_in(start_of(entry)), found.at).await?));
+            items.extend(
+                size.count(
+                    self.item(rest, &self.name_in(start_of(entry)), found.at)
+                        .await?,
+                ),
+            );
             consume_budget().await;
         }
-        Ok((ListPart { items, revision: found.at.get() }, next))
+        Ok((
+            ListPart {
+                items,
+                revision: found.at.get(),
+            },
+            next,
+        ))
     }
 }
 
@@ -265,23 +311,48 @@ impl ChangedNames {
 
 impl ListStream {
     /// Opens the stream. All refusals happen here, while the answer can still have a status.
-    async fn open(rest: Rest, list: List, since: StreamStart, request_id: String) -> Result<Self, Problem> {
+    async fn open(
+        rest: Rest,
+        list: List,
+        since: StreamStart,
+        request_id: String,
+    ) -> Result<Self, Problem> {
         let range = KeyRange::prefix(list.prefix.clone());
-        let (count, revision) = rest.handle.count(&list.caller, range.clone()).await.map_err(Problem::of_read)?;
+        let (count, revision) = rest
+            .handle
+            .count(&list.caller, range.clone())
+            .await
+            .map_err(Problem::of_read)?;
         if count > KEYS_MAX {
-            let detail = format!("there are {count} keys behind the list; a stream of it has at most {KEYS_MAX}");
+            let detail = format!(
+                "there are {count} keys behind the list; a stream of it has at most {KEYS_MAX}"
+            );
             return Err(Problem::new(Kind::SnapshotTooLarge, detail).seen_at(revision));
         }
         let heartbeat = Heartbeat::new(rest.draining.clone(), list.caller.expires_at());
         let mut heartbeat = heartbeat.while_readable(&rest.handle, &list.caller, range);
         heartbeat.beat_at_least_every(PROGRESS_INTERVAL);
         let since = since.check(rest.epoch(), rest.handle.revision());
-        let (changed, seen, due) = (ChangedNames::default(), Revision::ZERO, Instant::now());
-        let mut stream = Self { rest, list, phase: Phase::Over, changed, seen, due, heartbeat, request_id };
+        let changed = ChangedNames::default();
+        let seen = Revision::ZERO;
+        let due = Instant::now();
+        let mut stream = Self {
+            rest,
+            list,
+            phase: Phase::Over,
+            changed,
+            seen,
+            due,
+            heartbeat,
+            request_id,
+        };
         stream.phase = match since {
             Ok(cursor) => stream.live_after(cursor.revision).await,
             Err(Some(reset)) => Phase::Reset(reset),
-            Err(None) => Phase::Snapshot { from: Bytes::new(), revision: Revision::ZERO },
+            Err(None) => Phase::Snapshot {
+                from: Bytes::new(),
+                revision: Revision::ZERO,
+            },
         };
         Ok(stream)
     }
@@ -292,7 +363,9 @@ impl ListStream {
         let stream = self.rest.handle.watch(QUEUED_MESSAGES);
         stream.set_reader(ReaderId::of_user(self.list.caller.tenant()));
         let range = KeyRange::prefix(self.list.prefix.clone());
-        stream.create(WatchRequest::new(range).starting_at(revision.next())).await;
+        stream
+            .create(WatchRequest::new(range).starting_at(revision.next()))
+            .await;
         Phase::Live(stream)
     }
 
@@ -318,33 +391,48 @@ impl ListStream {
         self.due = Instant::now() + PACE;
         let names: Vec<Bytes> = self.changed.names.iter().take(ITEMS_MAX).cloned().collect();
         let revision = self.rest.handle.revision();
-        let mut change = ListChange { items: Vec::new(), gone: Vec::new(), revision: revision.get() };
-        let (mut size, mut used) = (PageSize::default(), 0);
+        let mut change = ListChange {
+            items: Vec::new(),
+            gone: Vec::new(),
+            revision: revision.get(),
+        };
+        let mut size = PageSize::default();
+        let mut used = 0;
         while let Some(name) = names.get(used).filter(|_| !size.is_full()) {
             used += 1;
             match self.list.item(&self.rest, name, revision).await {
                 Ok(Some(item)) => change.items.push(size.count(item)),
                 Ok(None) => change.gone.extend(name_of(name)),
-                // The history was compacted up to the present revision during this call. The stream tries again.
+                // The history was compacted up to the present revision during this call. The stream
+                // tries again.
                 Err(Error::Rejected(Rejection::Compacted)) => return None,
                 Err(error) => return Some(self.fail(error)),
             }
             consume_budget().await;
         }
-        names[..used].iter().for_each(|name| self.changed.remove(name));
+        names[..used]
+            .iter()
+            .for_each(|name| self.changed.remove(name));
         if let Err(error) = self.changed.count(&self.rest, &self.list) {
             return Some(self.fail(error));
         }
         let frame = Frame::event("change", &change);
-        Some(if self.changed.names.is_empty() { frame.resumable(&self.rest.cursor(self.seen)) } else { frame })
+        Some(if self.changed.names.is_empty() {
+            frame.resumable(&self.rest.cursor(self.seen))
+        } else {
+            frame
+        })
     }
 
-    /// Ends the stream with a problem. If the cause persists, the client gets it as a proper answer when it connects
-    /// again.
+    /// Ends the stream with a problem. If the cause persists, the client gets it as a proper answer
+    /// when it connects again.
     fn fail(&mut self, error: Error) -> Frame {
         (self.phase, self.changed) = (Phase::Over, ChangedNames::default());
         let revision = self.rest.handle.revision();
-        Frame::event("problem", &Problem::of_read(error).into_document(self.request_id.clone(), revision))
+        Frame::event(
+            "problem",
+            &Problem::of_read(error).into_document(self.request_id.clone(), revision),
+        )
     }
 
     /// Processes a message of the hub. Returns an event if there is one for the client.
@@ -353,9 +441,17 @@ impl ListStream {
             WatchMessage::Created { .. } => None,
             WatchMessage::Events(events) => {
                 for selection in events.selections() {
-                    let (list, changed) = (&self.list, &mut self.changed);
-                    let names = || selection.iter().for_each(|event| changed.insert(list.name_in(&event.kv.key)));
-                    self.rest.rendering.run(&list.namespace, selection.len() * NAME_BYTES, names).await;
+                    let list = &self.list;
+                    let changed = &mut self.changed;
+                    let names = || {
+                        selection
+                            .iter()
+                            .for_each(|event| changed.insert(list.name_in(&event.kv.key)))
+                    };
+                    self.rest
+                        .rendering
+                        .run(&list.namespace, selection.len() * NAME_BYTES, names)
+                        .await;
                     if let Err(error) = self.changed.count(&self.rest, &self.list) {
                         return Some(self.fail(error));
                     }
@@ -365,17 +461,25 @@ impl ListStream {
             }
             WatchMessage::Progress { revision, .. } => {
                 self.seen = revision.max(self.seen);
-                let progress = Progress { revision: self.seen.get() };
+                let progress = Progress {
+                    revision: self.seen.get(),
+                };
                 let cursor = self.rest.cursor(self.seen);
-                self.changed.names.is_empty().then(|| Frame::event("progress", &progress).resumable(&cursor))
+                self.changed
+                    .names
+                    .is_empty()
+                    .then(|| Frame::event("progress", &progress).resumable(&cursor))
             }
             WatchMessage::Compacted { .. } => {
                 let from = self.rest.cursor(self.seen).to_string();
-                self.phase = Phase::Reset(CursorReset { reason: ResetReason::Compacted, from });
+                self.phase = Phase::Reset(CursorReset {
+                    reason: ResetReason::Compacted,
+                    from,
+                });
                 None
             }
-            // The range is not empty and nothing here cancels the watcher, so neither should happen. Ends the stream;
-            // the client connects again.
+            // The range is not empty and nothing here cancels the watcher, so neither should
+            // happen. Ends the stream; the client connects again.
             WatchMessage::CreateRefused { .. } | WatchMessage::Canceled { .. } => {
                 self.phase = Phase::Over;
                 Some(self.heartbeat.closing_event())
@@ -390,14 +494,20 @@ impl Source for ListStream {
             let stream = match std::mem::replace(&mut self.phase, Phase::Over) {
                 Phase::Over => return None,
                 Phase::Reset(reset) => {
-                    self.phase = Phase::Snapshot { from: Bytes::new(), revision: Revision::ZERO };
+                    self.phase = Phase::Snapshot {
+                        from: Bytes::new(),
+                        revision: Revision::ZERO,
+                    };
                     return Some(Frame::event("reset", &reset));
                 }
-                Phase::Snapshot { from, revision } => return Some(self.send_part(from, revision).await),
+                Phase::Snapshot { from, revision } => {
+                    return Some(self.send_part(from, revision).await);
+                }
                 Phase::Live(stream) => stream,
             };
-            let (due, has_changes, has_room) =
-                (self.due, !self.changed.names.is_empty(), self.changed.names.len() < CHANGED_MAX);
+            let due = self.due;
+            let has_changes = !self.changed.names.is_empty();
+            let has_room = self.changed.names.len() < CHANGED_MAX;
             let news = async {
                 tokio::select! {
                     biased;

@@ -1,7 +1,7 @@
 //! Lists of resources of one kind, by name and at one revision; and the envelope of all lists.
 //!
-//! A resource exists only through its keys: the list has those with at least one key. It skips keys that belong to no
-//! resource.
+//! A resource exists only through its keys: the list has those with at least one key. It skips keys
+//! that belong to no resource.
 
 pub(crate) mod events;
 pub(crate) mod resources;
@@ -28,7 +28,14 @@ use crate::request::resource::Resource;
 use crate::state::{ReadAt, Rest};
 
 /// Fields that identify a resource.
-const IDENTITY: [&str; 6] = ["name", "namespace", "resource", "revision", "etcd_prefix", "etcd_key"];
+const IDENTITY: [&str; 6] = [
+    "name",
+    "namespace",
+    "resource",
+    "revision",
+    "etcd_prefix",
+    "etcd_key",
+];
 
 /// A page of a list.
 #[derive(Debug, Serialize, ToSchema)]
@@ -46,11 +53,14 @@ pub(crate) struct Listing<T> {
 /// The document of a resource in a list, without nested lists.
 pub(crate) trait Item: Serialize + Send + Sized {
     /// Reads the resource. `None` if it did not exist.
-    fn read(at: ReadAt<'_>, resource: Resource) -> impl Future<Output = Result<Option<Self>, node::Error>> + Send;
+    fn read(
+        at: ReadAt<'_>,
+        resource: Resource,
+    ) -> impl Future<Output = Result<Option<Self>, node::Error>> + Send;
 }
 
-/// Declares the list of one kind, for readers: the function with its route, path, operation, tag, kind, and the type of an entry. The search over all
-/// kinds shows the fields of the same entries.
+/// Declares the list of one kind, for readers: the function with its route, path, operation, tag,
+/// kind, and the type of an entry. The search over all kinds shows the fields of the same entries.
 macro_rules! list_of {
     ($name:ident, $path:tt, $operation:tt, $tag:tt, $kind:ident, $item:ident) => {
         mod $name {
@@ -91,7 +101,8 @@ macro_rules! list_of {
 }
 pub(crate) use list_of;
 
-/// The answer with a page of resources of one kind. A page can have fewer entries than asked for, even if more follow.
+/// The answer with a page of resources of one kind. A page can have fewer entries than asked for,
+/// even if more follow.
 pub(crate) async fn list<T: Item>(
     rest: &Rest,
     caller: &Identity,
@@ -106,27 +117,57 @@ pub(crate) async fn list<T: Item>(
     let request = FolderRequest {
         prefix: begin.clone(),
         delimiter: Bytes::from_static(b"/"),
-        from: page.from.as_ref().map(|place| place.after.clone()).unwrap_or_default(),
+        from: page
+            .from
+            .as_ref()
+            .map(|place| place.after.clone())
+            .unwrap_or_default(),
         revision: page.revision(),
         limit: usize::try_from(page.limit).unwrap_or(usize::MAX),
         serializable: page.from.is_some(),
         names_only: true,
     };
-    let found = rest.handle.folder(caller, request).await.map_err(|error| page.problem(error))?;
-    let (mut items, revision) = (Vec::new(), found.at);
-    let (mut size, mut next) = (PageSize::default(), found.next);
+    let found = rest
+        .handle
+        .folder(caller, request)
+        .await
+        .map_err(|error| page.problem(error))?;
+    let mut items = Vec::new();
+    let revision = found.at;
+    let mut size = PageSize::default();
+    let mut next = found.next;
     for entry in &found.entries {
         if size.is_full() {
             next = Some(start_of(entry).clone());
             break;
         }
-        let Some(resource) = resource_of(namespace, kind, entry) else { continue };
-        let item = T::read(rest.at(caller, revision), resource).await.map_err(|error| page.problem(error))?;
+        let Some(resource) = resource_of(namespace, kind, entry) else {
+            continue;
+        };
+        let item = T::read(rest.at(caller, revision), resource)
+            .await
+            .map_err(|error| page.problem(error))?;
         items.extend(size.count(item));
         consume_budget().await;
     }
-    let next_page_token = next.map(|after| PageToken { revision, prefix: begin, after }.encode());
-    Ok(reply(StatusCode::OK, revision, [], &Listing { items, next_page_token, revision: revision.get() }))
+    let next_page_token = next.map(|after| {
+        PageToken {
+            revision,
+            prefix: begin,
+            after,
+        }
+        .encode()
+    });
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [],
+        &Listing {
+            items,
+            next_page_token,
+            revision: revision.get(),
+        },
+    ))
 }
 
 /// Reads an entry, without the fields that identify it. See [`crate::routes::ReadFields`].
@@ -137,7 +178,9 @@ pub(crate) fn fields<T: Item>(
     Box::pin(async move {
         let item = T::read(at, resource).await?;
         let document = item.and_then(|item| serde_json::to_value(item).ok());
-        let Some(Value::Object(mut fields)) = document else { return Ok(None) };
+        let Some(Value::Object(mut fields)) = document else {
+            return Ok(None);
+        };
         fields.retain(|name, _| !IDENTITY.contains(&name.as_str()));
         Ok(Some(fields))
     })
@@ -149,7 +192,11 @@ pub(crate) fn no_lists() -> Problem {
 }
 
 /// The resource to which an entry of [`ResourceKind::names_in`] belongs.
-pub(crate) fn resource_of(namespace: &Namespace, kind: ResourceKind, entry: &Entry) -> Option<Resource> {
+pub(crate) fn resource_of(
+    namespace: &Namespace,
+    kind: ResourceKind,
+    entry: &Entry,
+) -> Option<Resource> {
     let names_at = kind.names_in(namespace).map_or(0, |names| names.len());
     let name = match entry {
         Entry::Folder { prefix, .. } => &prefix[names_at..prefix.len() - 1],
@@ -166,9 +213,12 @@ pub(crate) const fn start_of(entry: &Entry) -> &Bytes {
     }
 }
 
-/// Unescapes a name in a key. Each name has one valid spelling; `None` for others, which this API never writes.
+/// Unescapes a name in a key. Each name has one valid spelling; `None` for others, which this API
+/// never writes.
 pub(crate) fn name_of(escaped: &[u8]) -> Option<String> {
-    let name = percent_decode_str(std::str::from_utf8(escaped).ok()?).decode_utf8().ok()?;
+    let name = percent_decode_str(std::str::from_utf8(escaped).ok()?)
+        .decode_utf8()
+        .ok()?;
     Some(name.into_owned()).filter(|name| escape(name).as_bytes() == escaped)
 }
 

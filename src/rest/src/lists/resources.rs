@@ -1,6 +1,7 @@
 //! Searches the resources of a namespace, of all kinds in one list.
 //!
-//! A request looks at a limited number of names. So a page can end early, and its token continues the search.
+//! A request looks at a limited number of names. So a page can end early, and its token continues
+//! the search.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -38,7 +39,8 @@ const NAMES_MAX: usize = 100_000;
 pub(crate) struct FoundResource {
     /// Its kind, as in paths: for example `locks`.
     kind: &'static str,
-    /// Its name. For a configuration `app/env`, for a key the whole key, for a session without a name its id.
+    /// Its name. For a configuration `app/env`, for a key the whole key, for a session without a
+    /// name its id.
     name: String,
     /// Its path.
     resource: String,
@@ -59,7 +61,11 @@ enum Kind {
 impl Kind {
     /// All kinds, in the order of the list.
     fn all() -> impl Iterator<Item = Self> {
-        ResourceKind::ALL.into_iter().map(Self::Resources).chain([Self::Configs, Self::Sessions, Self::Keys])
+        ResourceKind::ALL.into_iter().map(Self::Resources).chain([
+            Self::Configs,
+            Self::Sessions,
+            Self::Keys,
+        ])
     }
 
     const fn word(self) -> &'static str {
@@ -76,9 +82,14 @@ impl Kind {
         let is_known = |word: &&str| Self::all().any(|kind| kind.word() == *word);
         if let Some(word) = list.split(',').find(|word| !is_known(word)) {
             let words: Vec<&str> = Self::all().map(Self::word).collect();
-            return Err(Problem::invalid(format!("there is no kind {word:?}; there are {}", words.join(", "))));
+            return Err(Problem::invalid(format!(
+                "there is no kind {word:?}; there are {}",
+                words.join(", ")
+            )));
         }
-        Ok(Self::all().filter(|kind| list.split(',').any(|word| word == kind.word())).collect())
+        Ok(Self::all()
+            .filter(|kind| list.split(',').any(|word| word == kind.word()))
+            .collect())
     }
 
     /// The prefix of the keys that have the names of this kind.
@@ -92,20 +103,29 @@ impl Kind {
     }
 
     /// Checks that the caller may read all resources of this kind.
-    fn permit(self, rest: &Rest, caller: &Identity, namespace: &Namespace) -> Result<(), Rejection> {
-        rest.handle.auth().permit_read(caller, &KeyRange::prefix(self.names(namespace)))?;
+    fn permit(
+        self,
+        rest: &Rest,
+        caller: &Identity,
+        namespace: &Namespace,
+    ) -> Result<(), Rejection> {
+        rest.handle
+            .auth()
+            .permit_read(caller, &KeyRange::prefix(self.names(namespace)))?;
         match self {
             Self::Resources(kind) => {
                 let keys = format!("/{}/{}/", namespace.as_str(), kind.folder());
-                rest.handle.auth().permit_read(caller, &KeyRange::prefix(keys.into()))
+                rest.handle
+                    .auth()
+                    .permit_read(caller, &KeyRange::prefix(keys.into()))
             }
             Self::Configs | Self::Sessions | Self::Keys => Ok(()),
         }
     }
 }
 
-/// Lists resources of all kinds in the namespace: locks, elections, queues and the like, configurations, sessions, and
-/// keys below `/{ns}/kv/`.
+/// Lists resources of all kinds in the namespace: locks, elections, queues and the like,
+/// configurations, sessions, and keys below `/{ns}/kv/`.
 #[utoipa::path(
     get,
     path = "/resources",
@@ -131,9 +151,13 @@ pub(crate) async fn list(
     if namespace.is_verbatim() {
         return Err(no_lists());
     }
-    let (asked, except) = (query.text("kind")?, query.text("except")?);
+    let asked = query.text("kind")?;
+    let except = query.text("except")?;
     let pattern = query.text("match")?.unwrap_or_default().to_lowercase();
-    let list = Bytes::from(format!("{}?{asked:?}&{except:?}&{pattern}", namespace.as_str()));
+    let list = Bytes::from(format!(
+        "{}?{asked:?}&{except:?}&{pattern}",
+        namespace.as_str()
+    ));
     let page = Page::of(&mut query, &list)?;
     query.finish()?;
     let mut kinds = kinds(&rest, &caller, &namespace, asked.as_deref()).await?;
@@ -152,21 +176,48 @@ pub(crate) async fn list(
         items: Vec::new(),
         size: PageSize::default(),
     };
-    let mut place = page.from.as_ref().and_then(|place| place_in(&place.after)).unwrap_or((0, Bytes::new()));
+    let mut place = page
+        .from
+        .as_ref()
+        .and_then(|place| place_in(&place.after))
+        .unwrap_or((0, Bytes::new()));
     let next = loop {
-        let Some(kind) = kinds.get(place.0) else { break None };
+        let Some(kind) = kinds.get(place.0) else {
+            break None;
+        };
         if search.items_left == 0 || search.names_left == 0 {
             break Some(place);
         }
-        let next = search.search(*kind, place.1).await.map_err(|error| page.problem(error))?;
+        let next = search
+            .search(*kind, place.1)
+            .await
+            .map_err(|error| page.problem(error))?;
         place = next.map_or((place.0 + 1, Bytes::new()), |next| (place.0, next));
     };
-    let Search { revision, items, .. } = search;
+    let Search {
+        revision, items, ..
+    } = search;
     let next_page_token = next.map(|(kind, from)| {
-        let after = [&[u8::try_from(kind).unwrap_or(u8::MAX)], &from[..]].concat().into();
-        PageToken { revision, prefix: list, after }.encode()
+        let after = [&[u8::try_from(kind).unwrap_or(u8::MAX)], &from[..]]
+            .concat()
+            .into();
+        PageToken {
+            revision,
+            prefix: list,
+            after,
+        }
+        .encode()
     });
-    Ok(reply(StatusCode::OK, revision, [], &Listing { items, next_page_token, revision: revision.get() }))
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [],
+        &Listing {
+            items,
+            next_page_token,
+            revision: revision.get(),
+        },
+    ))
 }
 
 /// The requested kinds, or all that the caller may read.
@@ -188,7 +239,11 @@ async fn kinds(
         }
         Ok(kinds)
     };
-    rest.handle.auth().with_catch_up(caller, permitted).await.map_err(Problem::of_read)
+    rest.handle
+        .auth()
+        .with_catch_up(caller, permitted)
+        .await
+        .map_err(Problem::of_read)
 }
 
 /// Splits the position in a page token: the index of the kind, and the start within it.
@@ -212,7 +267,8 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Adds resources of a kind, until the page is full or the search reaches its limit. Returns where to continue.
+    /// Adds resources of a kind, until the page is full or the search reaches its limit. Returns
+    /// where to continue.
     async fn search(&mut self, kind: Kind, from: Bytes) -> Result<Option<Bytes>, node::Error> {
         if kind == Kind::Configs {
             return self.search_configs(from).await;
@@ -220,16 +276,25 @@ impl Search<'_> {
         let prefix = kind.names(self.namespace);
         let request = FolderRequest {
             prefix: prefix.clone(),
-            delimiter: if matches!(kind, Kind::Resources(_)) { Bytes::from_static(b"/") } else { Bytes::new() },
+            delimiter: if matches!(kind, Kind::Resources(_)) {
+                Bytes::from_static(b"/")
+            } else {
+                Bytes::new()
+            },
             from,
             revision: self.revision,
             limit: self.items_left,
             serializable: self.revision > Revision::ZERO,
             names_only: kind != Kind::Sessions,
         };
-        let (pattern, skipped) = (self.pattern.clone(), prefix.len());
+        let pattern = self.pattern.clone();
+        let skipped = prefix.len();
         let fits = move |entry: &Entry| is_wanted(kind, entry, skipped, &pattern);
-        let found = self.rest.handle.search(self.caller, request, self.names_left, fits).await?;
+        let found = self
+            .rest
+            .handle
+            .search(self.caller, request, self.names_left, fits)
+            .await?;
         self.revision = found.at;
         self.names_left = self.names_left.saturating_sub(found.looks);
         for entry in found.entries {
@@ -239,17 +304,30 @@ impl Search<'_> {
             consume_budget().await;
             match (kind, entry) {
                 (Kind::Resources(of), entry) => {
-                    let Some(resource) = resource_of(self.namespace, of, &entry) else { continue };
-                    let Some(read_fields) = self.rest.lists.get(&resource.kind) else { continue };
-                    let (name, url) = (resource.name.clone(), resource.url());
-                    if let Some(state) = read_fields(self.rest.at(self.caller, self.revision), resource).await? {
+                    let Some(resource) = resource_of(self.namespace, of, &entry) else {
+                        continue;
+                    };
+                    let Some(read_fields) = self.rest.lists.get(&resource.kind) else {
+                        continue;
+                    };
+                    let name = resource.name.clone();
+                    let url = resource.url();
+                    if let Some(state) =
+                        read_fields(self.rest.at(self.caller, self.revision), resource).await?
+                    {
                         self.add(kind, name, url, state);
                     }
                 }
                 (Kind::Sessions, Entry::Key(kv)) => {
-                    let Some(session) = session_of(self.rest, &prefix, &kv, self.revision) else { continue };
+                    let Some(session) = session_of(self.rest, &prefix, &kv, self.revision) else {
+                        continue;
+                    };
                     let state = json!({"id": session.id, "ttl": session.life.ttl});
-                    let resource = format!("{}/sessions/{}", url::of_namespace(self.namespace), session.id);
+                    let resource = format!(
+                        "{}/sessions/{}",
+                        url::of_namespace(self.namespace),
+                        session.id
+                    );
                     let state = state.as_object().cloned().unwrap_or_default();
                     self.add(kind, session.name.unwrap_or(session.id), resource, state);
                 }
@@ -271,9 +349,22 @@ impl Search<'_> {
         }
         while self.items_left > 0 && self.names_left > 0 {
             let range = all.rest_from(from.clone());
-            let (seen_at, next) = next_set(self.rest, self.caller, self.namespace, &range, self.revision).await?;
-            self.revision = if self.revision > Revision::ZERO { self.revision } else { seen_at };
-            let Some((set, after)) = next else { return Ok(None) };
+            let (seen_at, next) = next_set(
+                self.rest,
+                self.caller,
+                self.namespace,
+                &range,
+                self.revision,
+            )
+            .await?;
+            self.revision = if self.revision > Revision::ZERO {
+                self.revision
+            } else {
+                seen_at
+            };
+            let Some((set, after)) = next else {
+                return Ok(None);
+            };
             from = after;
             self.names_left -= 1;
             if let Some(set) = set {
@@ -288,23 +379,38 @@ impl Search<'_> {
     }
 
     fn add(&mut self, kind: Kind, name: String, resource: String, state: Map<String, Value>) {
-        self.items.push(self.size.count(FoundResource { kind: kind.word(), name, resource, state }));
-        self.items_left = if self.size.is_full() { 0 } else { self.items_left.saturating_sub(1) };
+        self.items.push(self.size.count(FoundResource {
+            kind: kind.word(),
+            name,
+            resource,
+            state,
+        }));
+        self.items_left = if self.size.is_full() {
+            0
+        } else {
+            self.items_left.saturating_sub(1)
+        };
     }
 }
 
-/// Whether the name of an entry contains the pattern. `skipped` is the length of the key before the name.
+/// Whether the name of an entry contains the pattern. `skipped` is the length of the key before the
+/// name.
 fn is_wanted(kind: Kind, entry: &Entry, skipped: usize, pattern: &str) -> bool {
     let key = match entry {
         Entry::Folder { prefix, .. } => &prefix[skipped..prefix.len() - 1],
         Entry::Key(kv) => &kv.key[skipped..],
     };
-    let Ok(name) = std::str::from_utf8(key) else { return false };
+    let Ok(name) = std::str::from_utf8(key) else {
+        return false;
+    };
     let has_it = |name: &str| name.to_lowercase().contains(pattern);
     match (kind, entry) {
         (Kind::Resources(_), _) => has_it(&percent_decode_str(name).decode_utf8_lossy()),
         (Kind::Sessions, Entry::Key(kv)) => {
-            has_it(name) || SessionRecord::read(&kv.value).name.is_some_and(|name| has_it(&name))
+            has_it(name)
+                || SessionRecord::read(&kv.value)
+                    .name
+                    .is_some_and(|name| has_it(&name))
         }
         _ => has_it(name),
     }
@@ -312,8 +418,13 @@ fn is_wanted(kind: Kind, entry: &Entry, skipped: usize, pattern: &str) -> bool {
 
 /// The URL path of a key. Escapes a leading slash, because proxies merge two slashes.
 fn url_of_key(key: &str) -> String {
-    let (begin, rest) = key.strip_prefix('/').map_or(("", key), |rest| ("%2F", rest));
-    let parts: Vec<String> = rest.split('/').map(|part| escape_in_path(part).to_string()).collect();
+    let (begin, rest) = key
+        .strip_prefix('/')
+        .map_or(("", key), |rest| ("%2F", rest));
+    let parts: Vec<String> = rest
+        .split('/')
+        .map(|part| escape_in_path(part).to_string())
+        .collect();
     format!("/v1/kv/{begin}{}", parts.join("/"))
 }
 
@@ -329,8 +440,18 @@ mod tests {
 
     #[test]
     fn names_are_found_as_people_write_them() {
-        let folder = |prefix: &'static str| Entry::Folder { prefix: prefix.into(), keys: None };
-        let is_wanted = |prefix, pattern| is_wanted(Kind::Resources(ResourceKind::Locks), &folder(prefix), 9, pattern);
+        let folder = |prefix: &'static str| Entry::Folder {
+            prefix: prefix.into(),
+            keys: None,
+        };
+        let is_wanted = |prefix, pattern| {
+            is_wanted(
+                Kind::Resources(ResourceKind::Locks),
+                &folder(prefix),
+                9,
+                pattern,
+            )
+        };
         assert!(is_wanted("/a/locks/Orders%2F7/", "ders/7") && is_wanted("/a/locks/x/", ""));
         assert!(!is_wanted("/a/locks/x/", "locks"));
     }

@@ -1,6 +1,7 @@
 //! The event stream of a lock: its holder and its queue.
 //!
-//! Each event comes from the keys of one revision, so an event never names a session that did not hold the lock.
+//! Each event comes from the keys of one revision, so an event never names a session that did not
+//! hold the lock.
 
 use axum::response::Response;
 use model::{KeyValue, Revision};
@@ -52,10 +53,12 @@ pub(crate) struct LockQueue {
 
 /// Follows the holder and the queue of a lock.
 ///
-/// Events: `held` (another claim holds, or the holder's session has expired and its `lock_delay` runs), `free` (no claim holds), `queue` (the queue
-/// has changed), `progress` (no changes up to this revision), `reset` (the cursor is invalid; the current state follows), `goaway` (the server stops;
-/// connect again). The first two events are the current state. The id of an event is a cursor: send the last one in `Last-Event-ID` or `cursor` to
-/// continue without gaps and repetitions.
+/// Events: `held` (another claim holds, or the holder's session has expired and its `lock_delay`
+/// runs), `free` (no claim holds), `queue` (the queue has changed), `progress` (no changes up to
+/// this revision), `reset` (the cursor is invalid; the current state follows), `goaway` (the server
+/// stops; connect again). The first two events are the current state. The id of an event is a
+/// cursor: send the last one in `Last-Event-ID` or `cursor` to continue without gaps and
+/// repetitions.
 #[utoipa::path(
     get,
     path = "/locks/{name}/events",
@@ -66,10 +69,21 @@ pub(crate) struct LockQueue {
         ("cursor" = Option<String>, Query, description = "Id of the last received event"),
     )
 )]
-pub(crate) async fn follow(lock: Resource, subscription: Subscription) -> Result<Response, Problem> {
+pub(crate) async fn follow(
+    lock: Resource,
+    subscription: Subscription,
+) -> Result<Response, Problem> {
     let caller = subscription.caller.clone();
     subscription
-        .stream(lock.prefix(), LockEvents { caller, lock, front: LineFront::default(), sent: Line::default() })
+        .stream(
+            lock.prefix(),
+            LockEvents {
+                caller,
+                lock,
+                front: LineFront::default(),
+                sent: Line::default(),
+            },
+        )
         .await
 }
 
@@ -94,7 +108,9 @@ struct Line {
 impl Line {
     fn of(line: &[&KeyValue], keys: &Keys) -> Self {
         Self {
-            holder: line.first().map(|kv| (kv.create_revision, recipes::is_ended(&kv.value))),
+            holder: line
+                .first()
+                .map(|kv| (kv.create_revision, recipes::is_ended(&kv.value))),
             queue: line.iter().skip(1).map(|kv| kv.create_revision).collect(),
             waiting: keys.len().saturating_sub(1),
         }
@@ -108,7 +124,9 @@ impl LockEvents {
     }
 
     async fn holder(&self, rest: &Rest, line: &[&KeyValue], revision: i64) -> Frame {
-        let Some(kv) = line.first() else { return Frame::event("free", &LockFree { revision }) };
+        let Some(kv) = line.first() else {
+            return Frame::event("free", &LockFree { revision });
+        };
         let holder = Holder::of(rest, &self.caller, &self.lock, kv).await;
         Frame::event("held", &LockHeld { holder, revision })
     }
@@ -116,19 +134,31 @@ impl LockEvents {
     async fn queue(&self, rest: &Rest, line: &[&KeyValue], waiting: usize, revision: i64) -> Frame {
         let waiters = line.iter().skip(1).copied().collect();
         let queue = queue_of(rest, &self.caller, &self.lock, waiters).await;
-        Frame::event("queue", &LockQueue { queue, waiting, revision })
+        Frame::event(
+            "queue",
+            &LockQueue {
+                queue,
+                waiting,
+                revision,
+            },
+        )
     }
 }
 
 impl ResourceEvents for LockEvents {
     async fn snapshot(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
         self.resume_from(keys);
-        let (line, revision) = (self.shown(keys), keys.revision().get());
-        vec![self.holder(rest, &line, revision).await, self.queue(rest, &line, self.sent.waiting, revision).await]
+        let line = self.shown(keys);
+        let revision = keys.revision().get();
+        vec![
+            self.holder(rest, &line, revision).await,
+            self.queue(rest, &line, self.sent.waiting, revision).await,
+        ]
     }
 
     async fn changes(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
-        let (line, revision) = (self.shown(keys), keys.revision().get());
+        let line = self.shown(keys);
+        let revision = keys.revision().get();
         let now = Line::of(&line, keys);
         let mut frames = Vec::new();
         if now.holder != self.sent.holder {

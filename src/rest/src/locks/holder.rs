@@ -44,22 +44,36 @@ pub(crate) struct Waiter {
 
 impl Holder {
     /// The holder whose claim has the key `kv`. The name of its session comes from the local store.
-    pub(crate) async fn of(rest: &Rest, caller: &Identity, resource: &Resource, kv: &KeyValue) -> Self {
+    pub(crate) async fn of(
+        rest: &Rest,
+        caller: &Identity,
+        resource: &Resource,
+        kv: &KeyValue,
+    ) -> Self {
         let session = session_of(kv);
         let name = name_of_session(rest.latest(caller), &resource.namespace, &session).await;
         let record = ClaimRecord::read(&kv.value);
-        let (mode, permits) = (mode_of(resource.kind, kv), permits_of(resource.kind, &record));
-        // For queues with one holder at a time, the member has recorded the time since which the first claim holds. A claim on a set is in the queues
-        // of all its locks.
+        let mode = mode_of(resource.kind, kv);
+        let permits = permits_of(resource.kind, &record);
+        // For queues with one holder at a time, the member has recorded the time since which the
+        // first claim holds. A claim on a set is in the queues of all its locks.
         let whole = resource.prefix();
         let lines = match resource.kind {
             ResourceKind::RwLocks => vec![&whole[..]],
             _ if record.keys.is_empty() => vec![line_of(&kv.key)],
-            _ => record.keys.iter().map(|key| line_of(key.as_bytes())).collect(),
+            _ => record
+                .keys
+                .iter()
+                .map(|key| line_of(key.as_bytes()))
+                .collect(),
         };
         let is_alone = permits.is_none() && mode != Some(Mode::Shared);
-        let first_since = lines.into_iter().map(|line| rest.handle.locks().first_since(line, kv.create_revision));
-        let first_since = first_since.collect::<Option<Vec<u64>>>().filter(|_| is_alone);
+        let first_since = lines
+            .into_iter()
+            .map(|line| rest.handle.locks().first_since(line, kv.create_revision));
+        let first_since = first_since
+            .collect::<Option<Vec<u64>>>()
+            .filter(|_| is_alone);
         let first_since = first_since.and_then(|since| since.into_iter().max());
         Self {
             session,
@@ -97,15 +111,29 @@ impl Waiter {
     }
 
     /// The same with the name of its session, from the local store.
-    pub(crate) async fn with_name(self, rest: &Rest, caller: &Identity, resource: &Resource) -> Self {
-        Self { name: name_of_session(rest.latest(caller), &resource.namespace, &self.session).await, ..self }
+    pub(crate) async fn with_name(
+        self,
+        rest: &Rest,
+        caller: &Identity,
+        resource: &Resource,
+    ) -> Self {
+        Self {
+            name: name_of_session(rest.latest(caller), &resource.namespace, &self.session).await,
+            ..self
+        }
     }
 }
 
 /// Mode of a claim on a read-write lock, from the part of its key before the session.
 fn mode_of(kind: ResourceKind, kv: &KeyValue) -> Option<Mode> {
     let parent = kv.key.rsplit(|byte| *byte == b'/').nth(1);
-    (kind == ResourceKind::RwLocks).then(|| if parent == Some(b"read") { Mode::Shared } else { Mode::Exclusive })
+    (kind == ResourceKind::RwLocks).then(|| {
+        if parent == Some(b"read") {
+            Mode::Shared
+        } else {
+            Mode::Exclusive
+        }
+    })
 }
 
 fn permits_of(kind: ResourceKind, record: &ClaimRecord) -> Option<u32> {
@@ -129,11 +157,19 @@ pub(crate) fn session_of(kv: &KeyValue) -> String {
 
 /// The part of a claim's key before the session, with its last slash.
 fn line_of(key: &[u8]) -> &[u8] {
-    &key[..key.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1)]
+    &key[..key
+        .iter()
+        .rposition(|byte| *byte == b'/')
+        .map_or(0, |slash| slash + 1)]
 }
 
-/// The name of a session; `None` if the read fails, because a missing name is no reason to refuse an answer.
-pub(crate) async fn name_of_session(at: ReadAt<'_>, namespace: &Namespace, session: &str) -> Option<String> {
+/// The name of a session; `None` if the read fails, because a missing name is no reason to refuse
+/// an answer.
+pub(crate) async fn name_of_session(
+    at: ReadAt<'_>,
+    namespace: &Namespace,
+    session: &str,
+) -> Option<String> {
     // Each loop over claims, candidates or members comes here, and so lets other tasks run.
     consume_budget().await;
     let key = namespace.session_record(SessionId::parse(session).ok()?);
@@ -151,28 +187,56 @@ mod tests {
     /// The claim with this key on a resource of this kind.
     fn claim(kind: ResourceKind, key: &'static str, value: &'static [u8]) -> Waiter {
         let create_revision = Revision::new(7);
-        let kv = KeyValue { key: key.into(), value: Bytes::from_static(value), create_revision, ..KeyValue::default() };
-        Waiter::of(&Resource::new(Namespace::default(), kind, "a").unwrap(), &kv)
+        let kv = KeyValue {
+            key: key.into(),
+            value: Bytes::from_static(value),
+            create_revision,
+            ..KeyValue::default()
+        };
+        Waiter::of(
+            &Resource::new(Namespace::default(), kind, "a").unwrap(),
+            &kv,
+        )
     }
 
     #[test]
     fn claims_of_all_clients_have_documents() {
         let value = br#"{"queued_at":1797562800000,"meta":{"pod":"a-7"}}"#;
         let ours = claim(ResourceKind::Locks, "/default/locks/a/1f", value);
-        assert_eq!((ours.session.as_str(), ours.since), ("1f", Timestamp::of_ms(1_797_562_800_000)));
+        assert_eq!(
+            (ours.session.as_str(), ours.since),
+            ("1f", Timestamp::of_ms(1_797_562_800_000))
+        );
         assert_eq!(ours.meta, Some(serde_json::json!({"pod": "a-7"})));
         for value in [&b""[..], b"text", b"7", b"\xff"] {
             let theirs = claim(ResourceKind::Locks, "/default/locks/a/1f", value);
             assert_eq!((theirs.meta, theirs.since), (None, None));
         }
-        assert_eq!(claim(ResourceKind::Locks, "no-slash", b"").session, "no-slash");
+        assert_eq!(
+            claim(ResourceKind::Locks, "no-slash", b"").session,
+            "no-slash"
+        );
         let mode = |key| claim(ResourceKind::RwLocks, key, b"").mode;
         assert_eq!(mode("/default/rw-locks/a/read/1f"), Some(Mode::Shared));
         assert_eq!(mode("/default/rw-locks/a/write/1f"), Some(Mode::Exclusive));
-        let permits = |value| claim(ResourceKind::Semaphores, "/default/semaphores/a/claims/1f", value).permits;
-        assert_eq!((permits(b""), permits(br#"{"permits":3}"#)), (Some(1), Some(3)));
+        let permits = |value| {
+            claim(
+                ResourceKind::Semaphores,
+                "/default/semaphores/a/claims/1f",
+                value,
+            )
+            .permits
+        };
+        assert_eq!(
+            (permits(b""), permits(br#"{"permits":3}"#)),
+            (Some(1), Some(3))
+        );
         let value = br#"{"keys":["/default/locks/x%2Fy/1f","/default/locks/z/1f"]}"#;
-        let set = claim(ResourceKind::LockSets, "/default/_meta/lock-sets/a/1f", value);
+        let set = claim(
+            ResourceKind::LockSets,
+            "/default/_meta/lock-sets/a/1f",
+            value,
+        );
         assert_eq!(set.locks, Some(vec!["x/y".to_owned(), "z".to_owned()]));
     }
 }

@@ -4,11 +4,13 @@
 //! If-Lock: "nightly";token=18420          a list of strings with parameters (RFC 9651)
 //! ```
 //!
-//! Parameters are `token`, and `ns` for a lock outside the namespace of the path. The state machine checks the token together with the write: the
-//! first claim in the queue must have it, and must not be there only for a lock delay. So a holder that lost its lock during a pause cannot write,
+//! Parameters are `token`, and `ns` for a lock outside the namespace of the path. The state machine
+//! checks the token together with the write: the first claim in the queue must have it, and must
+//! not be there only for a lock delay. So a holder that lost its lock during a pause cannot write,
 //! however late its write arrives.
 //!
-//! An operation takes the header if it has [`IfLock`] among its parameters and [`Guarded`] in its signature. All others refuse it.
+//! An operation takes the header if it has [`IfLock`] among its parameters and [`Guarded`] in its
+//! signature. All others refuse it.
 
 use axum::extract::{FromRequestParts, MatchedPath, Request};
 use axum::http::request::Parts;
@@ -29,7 +31,8 @@ use crate::state::Rest;
 /// The header.
 const IF_LOCK: HeaderName = HeaderName::from_static("if-lock");
 
-/// The shared state for a route that writes. Its writes depend on the locks in the header, if there are any.
+/// The shared state for a route that writes. Its writes depend on the locks in the header, if there
+/// are any.
 pub(crate) struct Guarded(pub(crate) Rest);
 
 /// The header in the description of the API.
@@ -37,20 +40,28 @@ pub(crate) struct Guarded(pub(crate) Rest);
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "only the description of the API needs it")]
 pub(crate) struct IfLock {
-    /// Writes only while the lock is held under this fencing token: `"nightly";token=18420`. A list requires all its locks. Otherwise the answer is
-    /// `fencing-token-stale` (412)
+    /// Writes only while the lock is held under this fencing token: `"nightly";token=18420`. A list
+    /// requires all its locks. Otherwise the answer is `fencing-token-stale` (412)
     #[param(rename = "If-Lock")]
     if_lock: Option<String>,
 }
 
-/// Refuses a request with the header if its operation does not take it. Otherwise the operation would ignore a condition on which the client relies.
-pub(crate) async fn refuse_unchecked<F>(rest: &Rest, request: Request, next: impl FnOnce(Request) -> F) -> Response
+/// Refuses a request with the header if its operation does not take it. Otherwise the operation
+/// would ignore a condition on which the client relies.
+pub(crate) async fn refuse_unchecked<F>(
+    rest: &Rest,
+    request: Request,
+    next: impl FnOnce(Request) -> F,
+) -> Response
 where
     F: Future<Output = Response>,
 {
     if request.headers().contains_key(IF_LOCK)
         && let Some(route) = request.extensions().get::<MatchedPath>()
-        && rest.operations.takes_if_lock(request.method(), route.as_str()) == Some(false)
+        && rest
+            .operations
+            .takes_if_lock(request.method(), route.as_str())
+            == Some(false)
     {
         return Problem::invalid("this operation does not take If-Lock").into_response();
     }
@@ -67,12 +78,18 @@ impl FromRequestParts<Rest> for Guarded {
             let guards = if_lock(&parts.headers, &namespace)?;
             let identity = identify(parts, &rest).await.map_err(Problem::of_read)?.0;
             for Guard { prefix, .. } in &guards {
-                let (auth, line) = (rest.handle.auth(), KeyRange::prefix(prefix.clone()));
-                let permitted = auth.with_catch_up(&identity, || auth.permit_read(&identity, &line)).await;
+                let auth = rest.handle.auth();
+                let line = KeyRange::prefix(prefix.clone());
+                let permitted = auth
+                    .with_catch_up(&identity, || auth.permit_read(&identity, &line))
+                    .await;
                 permitted.map_err(|rejection| unreadable(rejection, prefix))?;
             }
             rest.check_lines(&identity, guards.iter().map(|guard| &guard.prefix))?;
-            rest.handle = rest.handle.while_held(&guards).map_err(|invalid| Problem::invalid(invalid.to_string()))?;
+            rest.handle = rest
+                .handle
+                .while_held(&guards)
+                .map_err(|invalid| Problem::invalid(invalid.to_string()))?;
         }
         Ok(Self(rest))
     }
@@ -88,7 +105,9 @@ fn if_lock(headers: &HeaderMap, namespace: &Namespace) -> Result<Vec<Guard>, Pro
             let (guard, after) = guard(rest, namespace)?;
             guards.push(guard);
             if guards.len() > GUARDS_MAX {
-                return Err(Problem::invalid(format!("If-Lock may name at most {GUARDS_MAX} locks")));
+                return Err(Problem::invalid(format!(
+                    "If-Lock may name at most {GUARDS_MAX} locks"
+                )));
             }
             match after.strip_prefix(',') {
                 Some(more) => rest = more.trim_start(),
@@ -100,27 +119,39 @@ fn if_lock(headers: &HeaderMap, namespace: &Namespace) -> Result<Vec<Guard>, Pro
     Ok(guards)
 }
 
-/// The refusal of a caller that may not read the lock with these keys. It names the lock, because the path names another resource.
+/// The refusal of a caller that may not read the lock with these keys. It names the lock, because
+/// the path names another resource.
 fn unreadable(rejection: Rejection, prefix: &[u8]) -> Problem {
     let problem = Problem::of_read(rejection);
     if problem.kind() != Kind::PermissionDenied {
         return problem;
     }
-    let keys = String::from_utf8_lossy(prefix).trim_end_matches('/').to_owned();
+    let keys = String::from_utf8_lossy(prefix)
+        .trim_end_matches('/')
+        .to_owned();
     let missing = Some(RequiredScope::new("locks:read".to_owned(), keys));
-    problem.with(Facts { missing, ..Facts::default() })
+    problem.with(Facts {
+        missing,
+        ..Facts::default()
+    })
 }
 
 fn malformed() -> Problem {
-    Problem::invalid("If-Lock must have the form \"nightly\";token=18420, or be a list of that form")
+    Problem::invalid(
+        "If-Lock must have the form \"nightly\";token=18420, or be a list of that form",
+    )
 }
 
 /// Parses one member of the list. Returns it with the rest of the text.
 fn guard<'a>(text: &'a str, namespace: &Namespace) -> Result<(Guard, &'a str), Problem> {
     let (name, mut rest) = string(text).ok_or_else(malformed)?;
-    let (mut token, mut namespace) = (None, namespace.clone());
+    let mut token = None;
+    let mut namespace = namespace.clone();
     while let Some(parameter) = rest.trim_start().strip_prefix(';') {
-        let (key, value) = parameter.trim_start().split_once('=').ok_or_else(malformed)?;
+        let (key, value) = parameter
+            .trim_start()
+            .split_once('=')
+            .ok_or_else(malformed)?;
         rest = match key {
             "ns" => {
                 let (name, after) = string(value).ok_or_else(malformed)?;
@@ -129,15 +160,28 @@ fn guard<'a>(text: &'a str, namespace: &Namespace) -> Result<(Guard, &'a str), P
             }
             "token" => {
                 let digits = value.bytes().take_while(u8::is_ascii_digit).count();
-                let number = value[..digits].parse().ok().filter(|token: &i64| *token > 0);
+                let number = value[..digits]
+                    .parse()
+                    .ok()
+                    .filter(|token: &i64| *token > 0);
                 token = Some(Revision::new(number.ok_or_else(malformed)?));
                 &value[digits..]
             }
-            other => return Err(Problem::invalid(format!("If-Lock has no parameter {other:?}"))),
+            other => {
+                return Err(Problem::invalid(format!(
+                    "If-Lock has no parameter {other:?}"
+                )));
+            }
         };
     }
     let prefix = Resource::new(namespace, ResourceKind::Locks, &name)?.prefix();
-    Ok((Guard { prefix, token: token.ok_or_else(malformed)? }, rest.trim_start()))
+    Ok((
+        Guard {
+            prefix,
+            token: token.ok_or_else(malformed)?,
+        },
+        rest.trim_start(),
+    ))
 }
 
 /// Parses a string in quotes. Returns it with the rest of the text.
@@ -147,7 +191,12 @@ fn string(text: &str) -> Option<(String, &str)> {
     while let Some((at, char)) = chars.next() {
         match char {
             '"' => return Some((found, &text[at + 2..])),
-            '\\' => found.push(chars.next().map(|(_, char)| char).filter(|char| matches!(char, '"' | '\\'))?),
+            '\\' => found.push(
+                chars
+                    .next()
+                    .map(|(_, char)| char)
+                    .filter(|char| matches!(char, '"' | '\\'))?,
+            ),
             ' '..='~' => found.push(char),
             _ => return None,
         }
@@ -167,16 +216,32 @@ mod tests {
     }
 
     fn held(prefix: &'static str, token: i64) -> Guard {
-        Guard { prefix: prefix.into(), token: Revision::new(token) }
+        Guard {
+            prefix: prefix.into(),
+            token: Revision::new(token),
+        }
     }
 
     #[test]
     fn each_member_is_a_lock_with_a_token() {
-        assert_eq!(guards(r#""nightly";token=1842"#).unwrap(), [held("/default/locks/nightly/", 1842)]);
+        assert_eq!(
+            guards(r#""nightly";token=1842"#).unwrap(),
+            [held("/default/locks/nightly/", 1842)]
+        );
         let two = guards(r#""a\"b"; token=7 , "c";token=8;ns="shop""#).unwrap();
-        assert_eq!(two, [held("/default/locks/a\"b/", 7), held("/shop/locks/c/", 8)]);
-        assert_eq!(guards(r#""/my/app";ns="-";token=9"#).unwrap(), [held("/my/app/", 9)]);
-        assert!(if_lock(&HeaderMap::new(), &Namespace::default()).unwrap().is_empty());
+        assert_eq!(
+            two,
+            [held("/default/locks/a\"b/", 7), held("/shop/locks/c/", 8)]
+        );
+        assert_eq!(
+            guards(r#""/my/app";ns="-";token=9"#).unwrap(),
+            [held("/my/app/", 9)]
+        );
+        assert!(
+            if_lock(&HeaderMap::new(), &Namespace::default())
+                .unwrap()
+                .is_empty()
+        );
     }
 
     #[test]
@@ -203,8 +268,13 @@ mod tests {
     fn claims_in_a_header_fuzzed() {
         let good = br#""orders";token=1842, "a\"b";ns="n" ; token=1"#.to_vec();
         fuzz::run("claims in a header", vec![good], |input| {
-            let Ok(value) = HeaderValue::from_bytes(input) else { return "no header".to_owned() };
-            match if_lock(&HeaderMap::from_iter([(IF_LOCK, value)]), &Namespace::default()) {
+            let Ok(value) = HeaderValue::from_bytes(input) else {
+                return "no header".to_owned();
+            };
+            match if_lock(
+                &HeaderMap::from_iter([(IF_LOCK, value)]),
+                &Namespace::default(),
+            ) {
                 Ok(guards) => {
                     assert!(guards.len() <= GUARDS_MAX);
                     guards.len().min(3).to_string()

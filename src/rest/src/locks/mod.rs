@@ -1,6 +1,7 @@
 //! Locks: their holders and queues.
 //!
-//! A lock has no record of its own. It is the queue of the claims under its prefix, and a free lock is an empty queue.
+//! A lock has no record of its own. It is the queue of the claims under its prefix, and a free lock
+//! is an empty queue.
 
 pub(crate) mod events;
 pub(crate) mod holder;
@@ -95,27 +96,49 @@ pub(crate) async fn show(
     let prefix = resource.prefix();
     let page = Page::of(&mut query, &prefix)?;
     query.finish()?;
-    let Line { holder, waiters, has_more, claims, revision } =
-        Line::read(&rest, &caller, &prefix, &page).await.map_err(|error| page.problem(error))?;
+    let Line {
+        holder,
+        waiters,
+        has_more,
+        claims,
+        revision,
+    } = Line::read(&rest, &caller, &prefix, &page)
+        .await
+        .map_err(|error| page.problem(error))?;
     let life = match &holder {
         Some(kv) => expires_in(&rest, kv).await,
         None => None,
     };
-    let mut lock = Lock::of(rest.at(&caller, revision), &resource, holder.as_ref(), claims).await;
+    let mut lock = Lock::of(
+        rest.at(&caller, revision),
+        &resource,
+        holder.as_ref(),
+        claims,
+    )
+    .await;
     lock.holder = lock.holder.map(|holder| holder.with_life(life));
     let queue = queue_of(&rest, &caller, &resource, waiters.iter().collect()).await;
-    let last = waiters[..queue.len()].last().filter(|_| has_more || queue.len() < waiters.len());
+    let last = waiters[..queue.len()]
+        .last()
+        .filter(|_| has_more || queue.len() < waiters.len());
     let state = LockState {
         lock,
         queue,
-        next_page_token: last.map(|last| page_after(revision, &prefix, last.create_revision).encode()),
+        next_page_token: last
+            .map(|last| page_after(revision, &prefix, last.create_revision).encode()),
     };
     Ok(reply(StatusCode::OK, revision, [], &state))
 }
 
 /// The documents of the first waiting claims, as many as fit in a page.
-pub(crate) async fn queue_of(rest: &Rest, caller: &Identity, lock: &Resource, waiters: Vec<&KeyValue>) -> Vec<Waiter> {
-    let (mut queue, mut size) = (Vec::new(), PageSize::default());
+pub(crate) async fn queue_of(
+    rest: &Rest,
+    caller: &Identity,
+    lock: &Resource,
+    waiters: Vec<&KeyValue>,
+) -> Vec<Waiter> {
+    let mut queue = Vec::new();
+    let mut size = PageSize::default();
     for kv in waiters {
         queue.push(size.count(Waiter::of(lock, kv).with_name(rest, caller, lock).await));
         if size.is_full() {
@@ -127,14 +150,23 @@ pub(crate) async fn queue_of(rest: &Rest, caller: &Identity, lock: &Resource, wa
 
 impl Lock {
     /// The lock with `claims` claims, of which `first` is the first one.
-    async fn of(at: ReadAt<'_>, resource: &Resource, first: Option<&KeyValue>, claims: i64) -> Self {
+    async fn of(
+        at: ReadAt<'_>,
+        resource: &Resource,
+        first: Option<&KeyValue>,
+        claims: i64,
+    ) -> Self {
         let holder = match first {
             Some(kv) => Some(Holder::of(at.rest, at.caller, resource, kv).await),
             None => None,
         };
         Self {
             named: resource.named(),
-            state: if holder.is_some() { LockStatus::Held } else { LockStatus::Free },
+            state: if holder.is_some() {
+                LockStatus::Held
+            } else {
+                LockStatus::Free
+            },
             holder,
             waiting: (claims - 1).max(0),
             etcd_prefix: resource.etcd_name(),
@@ -145,8 +177,12 @@ impl Lock {
 
 impl Item for Lock {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
-        let line = at.range(by_creation(&resource.prefix()).with_limit(1)).await?;
-        let Some(first) = line.kvs.first() else { return Ok(None) };
+        let line = at
+            .range(by_creation(&resource.prefix()).with_limit(1))
+            .await?;
+        let Some(first) = line.kvs.first() else {
+            return Ok(None);
+        };
         Ok(Some(Self::of(at, &resource, Some(first), line.count).await))
     }
 }
@@ -162,17 +198,36 @@ struct Line {
 }
 
 impl Line {
-    async fn read(rest: &Rest, caller: &Identity, prefix: &Bytes, page: &Page) -> Result<Self, node::Error> {
+    async fn read(
+        rest: &Rest,
+        caller: &Identity,
+        prefix: &Bytes,
+        page: &Page,
+    ) -> Result<Self, node::Error> {
         let Some(place) = &page.from else {
-            let read = rest.handle.range(caller, by_creation(prefix).with_limit(page.limit + 1)).await?;
+            let read = rest
+                .handle
+                .range(caller, by_creation(prefix).with_limit(page.limit + 1))
+                .await?;
             let mut kvs = read.kvs.into_iter();
-            let (holder, waiters) = (kvs.next(), kvs.collect());
-            return Ok(Self { holder, waiters, has_more: read.more, claims: read.count, revision: read.revision });
+            let holder = kvs.next();
+            let waiters = kvs.collect();
+            return Ok(Self {
+                holder,
+                waiters,
+                has_more: read.more,
+                claims: read.count,
+                revision: read.revision,
+            });
         };
         let at = by_creation(prefix).at(place.revision);
         let head = rest.handle.range(caller, at.clone().with_limit(1)).await?;
         let min_create_revision = last_seen(place).next();
-        let rest_of_line = RangeRequest { min_create_revision, ..at }.with_limit(page.limit);
+        let rest_of_line = RangeRequest {
+            min_create_revision,
+            ..at
+        }
+        .with_limit(page.limit);
         let read = rest.handle.range(caller, rest_of_line).await?;
         Ok(Self {
             holder: head.kvs.into_iter().next(),
@@ -204,27 +259,48 @@ impl Claims {
     ) -> Result<Self, Problem> {
         let page = Page::of(&mut query, prefix)?;
         query.finish()?;
-        let min_create_revision = page.from.as_ref().map_or(Revision::ZERO, |from| last_seen(from).next());
-        let range = RangeRequest { min_create_revision, ..by_creation(prefix).at(page.revision()) };
-        let read =
-            rest.handle.range(caller, range.with_limit(page.limit)).await.map_err(|error| page.problem(error))?;
+        let min_create_revision = page
+            .from
+            .as_ref()
+            .map_or(Revision::ZERO, |from| last_seen(from).next());
+        let range = RangeRequest {
+            min_create_revision,
+            ..by_creation(prefix).at(page.revision())
+        };
+        let read = rest
+            .handle
+            .range(caller, range.with_limit(page.limit))
+            .await
+            .map_err(|error| page.problem(error))?;
         let revision = page.from.map_or(read.revision, |from| from.revision);
-        Ok(Self { kvs: read.kvs, count: read.count, has_more: read.more, revision })
+        Ok(Self {
+            kvs: read.kvs,
+            count: read.count,
+            has_more: read.more,
+            revision,
+        })
     }
 
     /// The token of the next page, if this page ends after `used` claims.
     pub(crate) fn next_page_token(&self, prefix: &Bytes, used: usize) -> Option<String> {
-        let last = self.kvs[..used].last().filter(|_| self.has_more || used < self.kvs.len())?;
+        let last = self.kvs[..used]
+            .last()
+            .filter(|_| self.has_more || used < self.kvs.len())?;
         Some(page_after(self.revision, prefix, last.create_revision).encode())
     }
 }
 
 /// The place of the page that follows the claim with create revision `last`.
 fn page_after(revision: Revision, prefix: &Bytes, last: Revision) -> PageToken {
-    PageToken { revision, prefix: prefix.clone(), after: Bytes::copy_from_slice(&last.get().to_be_bytes()) }
+    PageToken {
+        revision,
+        prefix: prefix.clone(),
+        after: Bytes::copy_from_slice(&last.get().to_be_bytes()),
+    }
 }
 
-/// Create revision of the last claim of a page. A forged token leads to the first page or behind the last one.
+/// Create revision of the last claim of a page. A forged token leads to the first page or behind
+/// the last one.
 fn last_seen(place: &PageToken) -> Revision {
     let last = place.after.clone().try_get_i64().unwrap_or(0);
     Revision::new(last.clamp(0, i64::MAX - 1))
@@ -250,7 +326,10 @@ mod tests {
             prefix: Bytes::new(),
             after: Bytes::from_static(after),
         };
-        assert_eq!(last_seen(&place(&[0, 0, 0, 0, 0, 0, 0, 7])), Revision::new(7));
+        assert_eq!(
+            last_seen(&place(&[0, 0, 0, 0, 0, 0, 0, 7])),
+            Revision::new(7)
+        );
         assert_eq!(last_seen(&place(b"x")), Revision::ZERO);
         assert_eq!(last_seen(&place(&[0xff; 8])), Revision::ZERO);
         let _ = last_seen(&place(&[0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff])).next();

@@ -1,6 +1,7 @@
 //! Lock sets: the claims under the name of a set.
 //!
-//! A set has no locks of its own. Each claim names its locks, and is in their queues, so two claims on one set can hold at the same time.
+//! A set has no locks of its own. Each claim names its locks, and is in their queues, so two claims
+//! on one set can hold at the same time.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -49,7 +50,14 @@ pub(crate) struct LockSetState {
     pub(crate) next_page_token: Option<String>,
 }
 
-list_of!(list, "/lock-sets", "listLockSets", "lock-sets", LockSets, LockSet);
+list_of!(
+    list,
+    "/lock-sets",
+    "listLockSets",
+    "lock-sets",
+    LockSets,
+    LockSet
+);
 
 /// Shows a lock set: the claims under its name.
 #[utoipa::path(
@@ -70,26 +78,59 @@ pub(crate) async fn show(
     query: Query,
 ) -> Result<Response, Problem> {
     let claims = Claims::read(&rest, &caller, &resource.prefix(), query).await?;
-    let (mut holders, mut queue) = (Vec::new(), Vec::new());
-    let (mut size, mut used) = (PageSize::default(), 0);
+    let mut holders = Vec::new();
+    let mut queue = Vec::new();
+    let mut size = PageSize::default();
+    let mut used = 0;
     while let Some(kv) = claims.kvs.get(used).filter(|_| !size.is_full()) {
         used += 1;
         // The record has the names of the locks. Their queues decide whether the claim holds.
-        let claim = rest.handle.locks().known_claim_of(&caller, &resource.claimable(), kv.lease).await;
+        let claim = rest
+            .handle
+            .locks()
+            .known_claim_of(&caller, &resource.claimable(), kv.lease)
+            .await;
         match claim.map_err(Problem::of_claims)? {
-            Some(claim) if claim.is_held() => holders.push(size.count(Holder::of(&rest, &caller, &resource, kv).await)),
-            Some(_) => queue.push(size.count(Waiter::of(&resource, kv).with_name(&rest, &caller, &resource).await)),
+            Some(claim) if claim.is_held() => {
+                holders.push(size.count(Holder::of(&rest, &caller, &resource, kv).await))
+            }
+            Some(_) => queue.push(
+                size.count(
+                    Waiter::of(&resource, kv)
+                        .with_name(&rest, &caller, &resource)
+                        .await,
+                ),
+            ),
             None => consume_budget().await,
         }
     }
-    let (revision, next_page_token) = (claims.revision, claims.next_page_token(&resource.prefix(), used));
-    let set = LockSet { named: resource.named(), claims: claims.count, revision: revision.get() };
-    Ok(reply(StatusCode::OK, revision, [], &LockSetState { set, holders, queue, next_page_token }))
+    let revision = claims.revision;
+    let next_page_token = claims.next_page_token(&resource.prefix(), used);
+    let set = LockSet {
+        named: resource.named(),
+        claims: claims.count,
+        revision: revision.get(),
+    };
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [],
+        &LockSetState {
+            set,
+            holders,
+            queue,
+            next_page_token,
+        },
+    ))
 }
 
 impl Item for LockSet {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
         let claims = at.count(resource.prefix()).await?;
-        Ok((claims > 0).then(|| Self { named: resource.named(), claims, revision: at.revision.get() }))
+        Ok((claims > 0).then(|| Self {
+            named: resource.named(),
+            claims,
+            revision: at.revision.get(),
+        }))
     }
 }

@@ -26,7 +26,8 @@ use crate::request::resource::{Named, Resource};
 use crate::state::{ReadAt, Rest};
 
 /// Advice for a semaphore without a limit.
-pub(crate) const NO_LIMIT: &str = "the semaphore has no limit; set one first with PUT {\"limit\": …}";
+pub(crate) const NO_LIMIT: &str =
+    "the semaphore has no limit; set one first with PUT {\"limit\": …}";
 
 /// A read-write lock or a semaphore.
 #[derive(Debug, Serialize, ToSchema)]
@@ -51,7 +52,8 @@ pub(crate) struct SharedLock {
     /// Number of waiting claims.
     #[schema(examples(1))]
     pub(crate) waiting: usize,
-    /// Prefix of the keys of the claims. For a read-write lock it is also the name of the lock for etcd clients.
+    /// Prefix of the keys of the claims. For a read-write lock it is also the name of the lock for
+    /// etcd clients.
     #[schema(examples("/default/rw-locks/catalog"))]
     pub(crate) etcd_prefix: String,
     /// Store revision of this answer.
@@ -98,8 +100,22 @@ pub(crate) struct LimitState {
     pub(crate) revision: i64,
 }
 
-list_of!(list_rw_locks, "/rw-locks", "listRwLocks", "rw-locks", RwLocks, SharedLock);
-list_of!(list_semaphores, "/semaphores", "listSemaphores", "semaphores", Semaphores, SharedLock);
+list_of!(
+    list_rw_locks,
+    "/rw-locks",
+    "listRwLocks",
+    "rw-locks",
+    RwLocks,
+    SharedLock
+);
+list_of!(
+    list_semaphores,
+    "/semaphores",
+    "listSemaphores",
+    "semaphores",
+    Semaphores,
+    SharedLock
+);
 
 /// Shows the holders and the queue of a read-write lock.
 #[utoipa::path(
@@ -146,15 +162,28 @@ pub(crate) async fn show_semaphore(
     show(&rest, &caller, &resource, query).await
 }
 
-async fn show(rest: &Rest, caller: &Identity, resource: &Resource, query: Query) -> Result<Response, Problem> {
+async fn show(
+    rest: &Rest,
+    caller: &Identity,
+    resource: &Resource,
+    query: Query,
+) -> Result<Response, Problem> {
     let prefix = resource.prefix();
     let claims = Claims::read(rest, caller, &prefix, query).await?;
     let revision = claims.revision;
-    let found = SharedLock::of(rest.at(caller, revision), resource).await.map_err(Problem::of_read)?;
-    let (lock, last_holder) =
-        found.ok_or_else(|| Problem::new(Kind::SemaphoreNotFound, format!("{}: {NO_LIMIT}", resource.name)))?;
-    let (mut holders, mut queue) = (Vec::new(), Vec::new());
-    let (mut size, mut used) = (PageSize::default(), 0);
+    let found = SharedLock::of(rest.at(caller, revision), resource)
+        .await
+        .map_err(Problem::of_read)?;
+    let (lock, last_holder) = found.ok_or_else(|| {
+        Problem::new(
+            Kind::SemaphoreNotFound,
+            format!("{}: {NO_LIMIT}", resource.name),
+        )
+    })?;
+    let mut holders = Vec::new();
+    let mut queue = Vec::new();
+    let mut size = PageSize::default();
+    let mut used = 0;
     while let Some(kv) = claims.kvs.get(used).filter(|_| !size.is_full()) {
         used += 1;
         if kv.key.starts_with(&sharers(&prefix)) {
@@ -163,29 +192,71 @@ async fn show(rest: &Rest, caller: &Identity, resource: &Resource, query: Query)
         if kv.create_revision <= last_holder {
             holders.push(size.count(Holder::of(rest, caller, resource, kv).await));
         } else {
-            queue.push(size.count(Waiter::of(resource, kv).with_name(rest, caller, resource).await));
+            queue.push(
+                size.count(
+                    Waiter::of(resource, kv)
+                        .with_name(rest, caller, resource)
+                        .await,
+                ),
+            );
         }
     }
     let next_page_token = claims.next_page_token(&prefix, used);
-    Ok(reply(StatusCode::OK, revision, [], &SharedLockState { lock, holders, queue, next_page_token }))
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [],
+        &SharedLockState {
+            lock,
+            holders,
+            queue,
+            next_page_token,
+        },
+    ))
 }
 
 impl SharedLock {
-    /// The lock, with the create revision of the last holding claim; `None` for a semaphore without a limit.
-    async fn of(at: ReadAt<'_>, resource: &Resource) -> Result<Option<(Self, Revision)>, node::Error> {
+    /// The lock, with the create revision of the last holding claim; `None` for a semaphore without
+    /// a limit.
+    async fn of(
+        at: ReadAt<'_>,
+        resource: &Resource,
+    ) -> Result<Option<(Self, Revision)>, node::Error> {
         let prefix = resource.prefix();
         let (place, limit) = match resource.kind {
             ResourceKind::Semaphores => {
                 let limit = resource.record();
-                let Some(kv) = at.key(limit.clone()).await? else { return Ok(None) };
+                let Some(kv) = at.key(limit.clone()).await? else {
+                    return Ok(None);
+                };
                 let permits = SemaphoreLimit::read(&kv.value).limit;
-                (Place::Permits { prefix, limit, permits: 1 }, Some(permits))
+                (
+                    Place::Permits {
+                        prefix,
+                        limit,
+                        permits: 1,
+                    },
+                    Some(permits),
+                )
             }
             _ => (Place::Writer { prefix }, None),
         };
-        let ClaimCounts { counts, last_holder, held, is_shared } =
-            at.rest.handle.locks().count(at.caller, &place, at.revision).await?;
-        let mode = if is_shared { Mode::Shared } else { Mode::Exclusive };
+        let ClaimCounts {
+            counts,
+            last_holder,
+            held,
+            is_shared,
+        } = at
+            .rest
+            .handle
+            .locks()
+            .count(at.caller, &place, at.revision)
+            .await?;
+        let mode = if is_shared {
+            Mode::Shared
+        } else {
+            Mode::Exclusive
+        };
         let lock = Self {
             named: resource.named(),
             limit,
@@ -206,7 +277,8 @@ impl Item for SharedLock {
     }
 }
 
-/// Sets the limit of a semaphore. If more permits are in use than the new limit allows, their holders keep them, and new claims wait.
+/// Sets the limit of a semaphore. If more permits are in use than the new limit allows, their
+/// holders keep them, and new claims wait.
 #[utoipa::path(
     put,
     path = "/semaphores/{name}",
@@ -224,12 +296,31 @@ pub(crate) async fn set_limit(
     Call(caller, resource): Call,
     Json(request): Json<LimitRequest>,
 ) -> Result<Response, Problem> {
-    let limit = request.limit.ok_or_else(|| Problem::invalid("limit is missing: the number of permits"))?;
+    let limit = request
+        .limit
+        .ok_or_else(|| Problem::invalid("limit is missing: the number of permits"))?;
     let prefix = resource.prefix();
     rest.check_lines(&caller, once(&prefix))?;
-    let set = SetLimit { prefix, key: resource.record(), limit };
-    let (revision, outcome) = rest.handle.run(caller.0, set).await.map_err(Problem::of_write)?;
-    let status = if outcome.previous.is_some() { StatusCode::OK } else { StatusCode::CREATED };
-    let document = LimitState { named: resource.named(), limit, previous: outcome.previous, revision: revision.get() };
+    let set = SetLimit {
+        prefix,
+        key: resource.record(),
+        limit,
+    };
+    let (revision, outcome) = rest
+        .handle
+        .run(caller.0, set)
+        .await
+        .map_err(Problem::of_write)?;
+    let status = if outcome.previous.is_some() {
+        StatusCode::OK
+    } else {
+        StatusCode::CREATED
+    };
+    let document = LimitState {
+        named: resource.named(),
+        limit,
+        previous: outcome.previous,
+        revision: revision.get(),
+    };
     Ok(reply(status, revision, [], &document))
 }

@@ -1,5 +1,5 @@
-//! Signed fencing tokens. A system that a lock protects verifies them with the published keys, and compares them with the highest token so far. It
-//! never calls this server.
+//! Signed fencing tokens. A system that a lock protects verifies them with the published keys, and
+//! compares them with the highest token so far. It never calls this server.
 
 use api::{FENCING_ALGORITHM, PublicKey};
 use axum::extract::State;
@@ -17,21 +17,31 @@ use crate::request::reply::json_response;
 use crate::request::resource::Resource;
 use crate::state::Rest;
 
-/// Lifetime of a signed token. A client that holds a lock for longer reads its claim again, and gets a new token. Old keys must stay published for
-/// the same time.
+/// Lifetime of a signed token. A client that holds a lock for longer reads its claim again, and
+/// gets a new token. Old keys must stay published for the same time.
 const LIFE_SECONDS: u64 = 3600;
 
-/// The resources of a claim, by names that are unique across namespaces. Locks and elections have their names for etcd clients.
+/// The resources of a claim, by names that are unique across namespaces. Locks and elections have
+/// their names for etcd clients.
 ///
-/// In namespace `-`, a client can give any resource the name of a lock, and hold it while another client holds the lock. So only the kinds that
-/// wait in the line of the lock have `lock`.
+/// In namespace `-`, a client can give any resource the name of a lock, and hold it while another
+/// client holds the lock. So only the kinds that wait in the line of the lock have `lock`.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 enum Held {
-    One { lock: String },
-    ReadWrite { rw_lock: String },
-    Permits { semaphore: String },
-    Set { lock_set: String, locks: Vec<String> },
+    One {
+        lock: String,
+    },
+    ReadWrite {
+        rw_lock: String,
+    },
+    Permits {
+        semaphore: String,
+    },
+    Set {
+        lock_set: String,
+        locks: Vec<String>,
+    },
 }
 
 /// Content of a signed token.
@@ -80,30 +90,54 @@ struct Jwk {
 impl From<&PublicKey> for Jwk {
     fn from(key: &PublicKey) -> Self {
         let PublicKey { x, y, id } = key.clone();
-        Self { kty: "EC", crv: "P-256", x, y, alg: FENCING_ALGORITHM, r#use: "sig", kid: id }
+        Self {
+            kty: "EC",
+            crv: "P-256",
+            x,
+            y,
+            alg: FENCING_ALGORITHM,
+            r#use: "sig",
+            kid: id,
+        }
     }
 }
 
 impl Held {
-    /// The locks of a set come from the places of the claim, because clients can rewrite its record.
+    /// The locks of a set come from the places of the claim, because clients can rewrite its
+    /// record.
     fn of(resource: &Resource, claim: &Claim) -> Self {
-        let name = |place: &Place| Some(String::from_utf8_lossy(place.line().strip_suffix(b"/")?).into_owned());
-        let own = || format!("/{}/{}/{}", resource.namespace.as_str(), resource.kind.folder(), escape(&resource.name));
+        let name = |place: &Place| {
+            Some(String::from_utf8_lossy(place.line().strip_suffix(b"/")?).into_owned())
+        };
+        let own = || {
+            format!(
+                "/{}/{}/{}",
+                resource.namespace.as_str(),
+                resource.kind.folder(),
+                escape(&resource.name)
+            )
+        };
         match resource.kind {
-            ResourceKind::RwLocks => Self::ReadWrite { rw_lock: resource.etcd_name() },
+            ResourceKind::RwLocks => Self::ReadWrite {
+                rw_lock: resource.etcd_name(),
+            },
             // Each namespace has its own limit, even for the same line.
             ResourceKind::Semaphores => Self::Permits { semaphore: own() },
-            ResourceKind::LockSets => {
-                Self::Set { lock_set: own(), locks: claim.places.iter().filter_map(name).collect() }
-            }
-            _ => Self::One { lock: resource.etcd_name() },
+            ResourceKind::LockSets => Self::Set {
+                lock_set: own(),
+                locks: claim.places.iter().filter_map(name).collect(),
+            },
+            _ => Self::One {
+                lock: resource.etcd_name(),
+            },
         }
     }
 }
 
 impl Rest {
-    /// Signs a token for a claim that holds, if this member has a key. Only the user who opened the session gets one, and only with the rights to
-    /// the keys of the claim, because any client with the token can act as the holder.
+    /// Signs a token for a claim that holds, if this member has a key. Only the user who opened the
+    /// session gets one, and only with the rights to the keys of the claim, because any client with
+    /// the token can act as the holder.
     pub(crate) fn signed_token(
         &self,
         caller: &Identity,
@@ -112,16 +146,29 @@ impl Rest {
         mode: Mode,
     ) -> Option<String> {
         let keys = self.fencing_keys.as_ref().filter(|_| claim.is_held())?;
-        self.handle.leases().info(claim.lease).filter(|info| caller.owns(&info.owner))?;
+        self.handle
+            .leases()
+            .info(claim.lease)
+            .filter(|info| caller.owns(&info.owner))?;
         self.handle.locks().permit_claim(caller, claim).ok()?;
-        let (session, epoch) = (SessionId::of(claim.lease).to_string(), self.epoch().to_string());
+        let session = SessionId::of(claim.lease).to_string();
+        let epoch = self.epoch().to_string();
         let iat = self.handle.wall_clock_ms() / 1000;
         let exp = iat + LIFE_SECONDS;
-        keys.sign(&Claims { held: Held::of(resource, claim), mode, token: claim.token.get(), session, epoch, iat, exp })
+        keys.sign(&Claims {
+            held: Held::of(resource, claim),
+            mode,
+            token: claim.token.get(),
+            session,
+            epoch,
+            iat,
+            exp,
+        })
     }
 }
 
-/// Lists the public keys of signed fencing tokens, as a JSON Web Key Set. Clients may cache it, and read it again when a token has an unknown key.
+/// Lists the public keys of signed fencing tokens, as a JSON Web Key Set. Clients may cache it, and
+/// read it again when a token has an unknown key.
 #[utoipa::path(
     get,
     path = "/.well-known/jwks.json",
@@ -132,6 +179,9 @@ impl Rest {
 pub(crate) async fn keys(State(rest): State<Rest>) -> impl IntoResponse {
     let published = rest.fencing_keys.iter().flat_map(|keys| keys.published());
     let keys = published.map(Jwk::from).collect();
-    let headers = [(CONTENT_TYPE, "application/jwk-set+json"), (CACHE_CONTROL, "public, max-age=300")];
+    let headers = [
+        (CONTENT_TYPE, "application/jwk-set+json"),
+        (CACHE_CONTROL, "public, max-age=300"),
+    ];
     (headers, json_response(&KeySet { keys }))
 }

@@ -19,15 +19,27 @@ where
         return next(request).await;
     };
     let name: Vec<u8> = percent_decode_str(path).collect();
-    let entry = Entry::of_http(trail, request.method().clone(), name, category(request.method(), path));
+    let entry = Entry::of_http(
+        trail,
+        request.method().clone(),
+        name,
+        category(request.method(), path),
+    );
     let response = next(request).await;
-    let revision = response.headers().get(REVISION).and_then(|revision| revision.to_str().ok()?.parse().ok());
+    let revision = response
+        .headers()
+        .get(REVISION)
+        .and_then(|revision| revision.to_str().ok()?.parse().ok());
     entry.end(&outcome(&response), revision);
     response
 }
 
 fn category(method: &Method, path: &str) -> Category {
-    if changes_something(method, path) { Category::Change } else { Category::Read }
+    if changes_something(method, path) {
+        Category::Change
+    } else {
+        Category::Read
+    }
 }
 
 /// Whether a request writes. Some POSTs do not: keepalives and the evaluation of flags.
@@ -43,10 +55,13 @@ pub(crate) fn changes_something(method: &Method, path: &str) -> bool {
     }
 }
 
-/// The outcome of a request. A problem is logged by its kind alone, because its detail may repeat data of the request.
+/// The outcome of a request. A problem is logged by its kind alone, because its detail may repeat
+/// data of the request.
 fn outcome(response: &Response) -> Outcome {
     match response.extensions().get::<Problem>().map(Problem::kind) {
-        Some(kind @ (Kind::Unauthenticated | Kind::PermissionDenied)) => Outcome::Denied(kind.slug().to_owned()),
+        Some(kind @ (Kind::Unauthenticated | Kind::PermissionDenied)) => {
+            Outcome::Denied(kind.slug().to_owned())
+        }
         Some(kind) => Outcome::Failed(kind.slug().to_owned()),
         None if response.status().is_client_error() || response.status().is_server_error() => {
             Outcome::Failed(response.status().as_u16().to_string())
@@ -68,7 +83,11 @@ mod tests {
             (Method::POST, "/v1/sessions", Category::Change),
             (Method::POST, "/v1/sessions/1f/keepalive", Category::Read),
             (Method::POST, "/v1/ns/a/sessions:keepalive", Category::Read),
-            (Method::POST, "/v1/configs/a/b/ofrep/v1/evaluate/flags/c", Category::Read),
+            (
+                Method::POST,
+                "/v1/configs/a/b/ofrep/v1/evaluate/flags/c",
+                Category::Read,
+            ),
             (Method::POST, "/v1/configs/a/b/releases", Category::Change),
         ] {
             assert_eq!(category(&method, path), expected, "{method} {path}");

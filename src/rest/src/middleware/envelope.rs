@@ -2,7 +2,9 @@
 
 use axum::body::Body;
 use axum::extract::Request;
-use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::header::{
+    CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE,
+};
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
 use model::Revision;
@@ -18,7 +20,11 @@ pub(crate) const REVISION: HeaderName = HeaderName::from_static("revision");
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("request-id");
 
 /// Answers a request, and completes the answer.
-pub(crate) async fn complete<F>(rest: &Rest, mut request: Request, next: impl FnOnce(Request) -> F) -> Response
+pub(crate) async fn complete<F>(
+    rest: &Rest,
+    mut request: Request,
+    next: impl FnOnce(Request) -> F,
+) -> Response
 where
     F: Future<Output = Response>,
 {
@@ -26,16 +32,24 @@ where
     request.extensions_mut().insert(id);
     let mut response = next(request).await;
     let problem = response.extensions_mut().remove::<Problem>();
-    let revision = problem.as_ref().and_then(Problem::revision).unwrap_or_else(|| rest.handle.revision());
+    let revision = problem
+        .as_ref()
+        .and_then(Problem::revision)
+        .unwrap_or_else(|| rest.handle.revision());
     if let Some(mut problem) = problem {
         if problem.kind() == Kind::StorageFull {
-            problem.facts_mut().cause =
-                Some(if rest.handle.maintenance().is_short_of_disk() { "disk" } else { "quota" });
+            problem.facts_mut().cause = Some(if rest.handle.maintenance().is_short_of_disk() {
+                "disk"
+            } else {
+                "quota"
+            });
         }
         write_out(problem, id, revision, &mut response);
     }
     let headers = response.headers_mut();
-    headers.entry(REVISION).or_insert_with(|| revision.get().into());
+    headers
+        .entry(REVISION)
+        .or_insert_with(|| revision.get().into());
     headers.insert(REQUEST_ID, header(id));
     response
 }
@@ -47,17 +61,23 @@ fn write_out(problem: Problem, id: RequestId, revision: Revision, response: &mut
     let is_unauthenticated = problem.kind() == Kind::Unauthenticated;
     let headers = response.headers_mut();
     if is_unauthenticated {
-        headers.entry(WWW_AUTHENTICATE).or_insert(HeaderValue::from_static("Bearer"));
+        headers
+            .entry(WWW_AUTHENTICATE)
+            .or_insert(HeaderValue::from_static("Bearer"));
     }
     headers.remove(CONTENT_LENGTH);
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(problem::CONTENT_TYPE));
+    headers.insert(
+        CONTENT_TYPE,
+        HeaderValue::from_static(problem::CONTENT_TYPE),
+    );
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     if let Some(delay) = problem.delay() {
         // The header counts whole seconds; the document is exact.
         headers.insert(RETRY_AFTER, delay.as_secs().max(1).into());
     }
     let document = problem.into_document(id.to_string(), revision);
-    let json = serde_json::to_vec(&document).expect("a document of texts and numbers is always JSON");
+    let json =
+        serde_json::to_vec(&document).expect("a document of texts and numbers is always JSON");
     *response.body_mut() = Body::from(json);
 }
 
@@ -67,13 +87,22 @@ fn header(id: RequestId) -> HeaderValue {
 
 /// The answer to a path without a route.
 pub(crate) async fn not_found(request: Request) -> Problem {
-    Problem::new(Kind::NotFound, format!("there is no resource at {}; /docs lists all resources", path(&request)))
+    Problem::new(
+        Kind::NotFound,
+        format!(
+            "there is no resource at {}; /docs lists all resources",
+            path(&request)
+        ),
+    )
 }
 
 /// The answer to a method that the route does not have. The router adds `Allow`.
 pub(crate) async fn method_not_allowed(request: Request) -> Problem {
-    let detail =
-        format!("{} is not a method of {}; the header Allow lists its methods", request.method(), path(&request));
+    let detail = format!(
+        "{} is not a method of {}; the header Allow lists its methods",
+        request.method(),
+        path(&request)
+    );
     Problem::new(Kind::MethodNotAllowed, detail)
 }
 

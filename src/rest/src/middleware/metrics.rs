@@ -9,15 +9,24 @@ use crate::events::framing::keep_with_stream;
 use crate::problem::Problem;
 
 /// Counts a request to `/v1`, and its answer.
-pub(crate) async fn count<F>(requests: &Requests, request: Request, next: impl FnOnce(Request) -> F) -> Response
+pub(crate) async fn count<F>(
+    requests: &Requests,
+    request: Request,
+    next: impl FnOnce(Request) -> F,
+) -> Response
 where
     F: Future<Output = Response>,
 {
-    let Some(route) = route_of(&request) else { return next(request).await };
+    let Some(route) = route_of(&request) else {
+        return next(request).await;
+    };
     noting_waits(async {
         let mut under_way = requests.begin(request.method(), route);
         let response = next(request).await;
-        let problem = response.extensions().get::<Problem>().map_or("", |problem| problem.kind().slug());
+        let problem = response
+            .extensions()
+            .get::<Problem>()
+            .map_or("", |problem| problem.kind().slug());
         under_way.answer(response.status(), problem);
         keep_with_stream(response, || under_way.open_stream())
     })
@@ -27,8 +36,14 @@ where
 /// The route without a namespace, with parameters in the notation of OpenAPI.
 fn route_of(request: &Request) -> Option<String> {
     let Some(route) = request.extensions().get::<MatchedPath>() else {
-        return request.uri().path().starts_with("/v1/").then(|| api::OTHER_ROUTE.to_owned());
+        return request
+            .uri()
+            .path()
+            .starts_with("/v1/")
+            .then(|| api::OTHER_ROUTE.to_owned());
     };
     let route = route.as_str();
-    route.starts_with("/v1").then(|| route.replacen("/ns/{ns}", "", 1).replace("{*", "{"))
+    route
+        .starts_with("/v1")
+        .then(|| route.replacen("/ns/{ns}", "", 1).replace("{*", "{"))
 }

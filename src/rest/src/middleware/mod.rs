@@ -1,4 +1,5 @@
-//! Layers around all routes: the envelope of answers, metrics, the audit log, rate limits, authentication, quotas and pacing.
+//! Layers around all routes: the envelope of answers, metrics, the audit log, rate limits,
+//! authentication, quotas and pacing.
 
 pub(crate) mod audit;
 pub(crate) mod authentication;

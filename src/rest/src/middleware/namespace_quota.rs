@@ -1,13 +1,16 @@
-//! Enforces the quotas of a namespace that limit requests: writes in a second, streams, and requests that wait. The store enforces the others.
+//! Enforces the quotas of a namespace that limit requests: writes in a second, streams, and
+//! requests that wait. The store enforces the others.
 //!
 //! ```text
 //! RateLimit-Policy: "writes";q=500;w=1, "waiters";q=100;qu="concurrent-requests"      draft-ietf-httpapi-ratelimit-headers
 //! RateLimit: "writes";a=312;w=1, "waiters";a=97
 //! ```
 //!
-//! Each voting member grants an equal share of a quota, rounded up, without a call to the other members. Keepalives and releases are never refused
-//! and never counted, because a throttled keepalive loses locks. While authentication is on, only the requests of callers with a right in
-//! the namespace count, so a stranger cannot use up a share. A refused write counts only for its subject.
+//! Each voting member grants an equal share of a quota, rounded up, without a call to the other
+//! members. Keepalives and releases are never refused and never counted, because a throttled
+//! keepalive loses locks. While authentication is on, only the requests of callers with a right in
+//! the namespace count, so a stranger cannot use up a share. A refused write counts only for its
+//! subject.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -35,7 +38,8 @@ const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy"
 /// The policy for the writes of all subjects together.
 const WRITES: &str = "writes";
 
-/// Delay before the next try: writes are counted by the second, and the end of a stream or a wait cannot be predicted.
+/// Delay before the next try: writes are counted by the second, and the end of a stream or a wait
+/// cannot be predicted.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The state of a quota, for the headers of an answer.
@@ -51,29 +55,49 @@ const IN_A_SECOND: [&str; 2] = [";w=1", ";w=1"];
 const AT_A_TIME: [&str; 2] = [";qu=\"concurrent-requests\"", ""];
 
 /// Refuses requests beyond the namespace's share, and adds the remainder to answers.
-pub(crate) async fn enforce<F>(rest: &Rest, request: Request, next: impl FnOnce(Request) -> F) -> Response
+pub(crate) async fn enforce<F>(
+    rest: &Rest,
+    request: Request,
+    next: impl FnOnce(Request) -> F,
+) -> Response
 where
     F: Future<Output = Response>,
 {
-    let quota = namespace_asked(&request)
-        .and_then(|name| rest.handle.namespaces().tenant(&name).map(|tenant| (name, tenant.quota)));
-    let Some((namespace, quota)) = quota else { return next(request).await };
+    let quota = namespace_asked(&request).and_then(|name| {
+        rest.handle
+            .namespaces()
+            .tenant(&name)
+            .map(|tenant| (name, tenant.quota))
+    });
+    let Some((namespace, quota)) = quota else {
+        return next(request).await;
+    };
     if rate_limit::is_never_refused(request.method(), request.uri().path()) {
         return next(request).await;
     }
     let (parts, body) = request.into_parts();
     let subject = caller::identify(&parts, rest).await;
     let request = Request::from_parts(parts, body);
-    let Ok((subject, _)) = subject else { return next(request).await };
+    let Ok((subject, _)) = subject else {
+        return next(request).await;
+    };
     if !may_use(rest, &subject, &namespace, &request) {
         return next(request).await;
     }
-    let members = rest.handle.cluster().members().iter().filter(|member| !member.is_learner()).count().max(1) as u64;
+    let members = rest
+        .handle
+        .cluster()
+        .members()
+        .iter()
+        .filter(|member| !member.is_learner())
+        .count()
+        .max(1) as u64;
     let quota = share_of(quota, members);
     let mut states = Vec::new();
     let usage = rest.quota_usage.of(&namespace);
     let admitted = admit(&usage, &quota, &request, &subject.user, &mut states);
-    let is_counted = admitted.as_ref().err() != Some(&WRITES) && states.iter().any(|state| state.policy == WRITES);
+    let is_counted = admitted.as_ref().err() != Some(&WRITES)
+        && states.iter().any(|state| state.policy == WRITES);
     let mut response = match admitted {
         // Only a stream keeps its slot after the answer has begun.
         Ok(place) => {
@@ -85,25 +109,45 @@ where
         }
         Err(policy) => exceeded(&namespace, policy, &states).into_response(),
     };
-    if let Some(limit) = quota.writes_per_second.filter(|_| is_counted && is_refusal(response.status())) {
+    if let Some(limit) = quota
+        .writes_per_second
+        .filter(|_| is_counted && is_refusal(response.status()))
+    {
         usage.writes.give_back(limit);
     }
     write_headers(&states, response.headers_mut());
     response
 }
 
-/// Whether a write was refused for its own defects or rights. One that only lost against another write was not.
+/// Whether a write was refused for its own defects or rights. One that only lost against another
+/// write was not.
 fn is_refusal(status: StatusCode) -> bool {
-    status.is_client_error() && !matches!(status, StatusCode::CONFLICT | StatusCode::PRECONDITION_FAILED)
+    status.is_client_error()
+        && !matches!(
+            status,
+            StatusCode::CONFLICT | StatusCode::PRECONDITION_FAILED
+        )
 }
 
-/// Whether the caller may read or change some keys of the namespace. Requests of others are refused, and must not use up its quotas.
+/// Whether the caller may read or change some keys of the namespace. Requests of others are
+/// refused, and must not use up its quotas.
 fn may_use(rest: &Rest, subject: &Identity, namespace: &str, request: &Request) -> bool {
-    const TO_CHANGE: &[Right] = &[Right::Write, Right::TakePart, Right::Acknowledge, Right::Edit, Right::Publish];
+    const TO_CHANGE: &[Right] = &[
+        Right::Write,
+        Right::TakePart,
+        Right::Acknowledge,
+        Right::Edit,
+        Right::Publish,
+    ];
     let keys = KeyRange::prefix(format!("/{namespace}/").into());
     let is_write = audit::changes_something(request.method(), request.uri().path());
     let rights = if is_write { TO_CHANGE } else { &[Right::Read] };
-    rights.iter().any(|right| rest.handle.auth().permit_some(subject, *right, &keys).is_ok())
+    rights.iter().any(|right| {
+        rest.handle
+            .auth()
+            .permit_some(subject, *right, &keys)
+            .is_ok()
+    })
 }
 
 /// The share of a quota that one of `members` members grants.
@@ -131,21 +175,36 @@ fn admit(
     states: &mut Vec<QuotaState>,
 ) -> Result<Option<Slot>, &'static str> {
     let is_write = audit::changes_something(request.method(), request.uri().path());
-    // The quota of the subject comes first, so that a greedy subject does not use up the quota of all.
+    // The quota of the subject comes first, so that a greedy subject does not use up the quota of
+    // all.
     for (policy, limit, writes, who) in [
-        ("writes-of-subject", quota.writes_per_second_per_subject, &usage.writes_of_subjects, subject),
+        (
+            "writes-of-subject",
+            quota.writes_per_second_per_subject,
+            &usage.writes_of_subjects,
+            subject,
+        ),
         (WRITES, quota.writes_per_second, &usage.writes, ""),
     ] {
-        let Some(limit) = limit.filter(|_| is_write) else { continue };
+        let Some(limit) = limit.filter(|_| is_write) else {
+            continue;
+        };
         let left = writes.count(limit, who);
-        states.push(QuotaState { policy, limit, left: left.unwrap_or(0).into(), units: IN_A_SECOND });
+        states.push(QuotaState {
+            policy,
+            limit,
+            left: left.unwrap_or(0).into(),
+            units: IN_A_SECOND,
+        });
         left.ok_or(policy)?;
     }
     let (policy, limit, slots) = if is_stream(request) {
         ("streams", quota.streams, &usage.streams)
     } else if may_wait(request) {
         // Reads leave a quarter of the slots free, so that readers cannot stop all claims.
-        let limit = quota.waiters.map(|limit| if is_write { limit } else { limit - limit / 4 });
+        let limit = quota
+            .waiters
+            .map(|limit| if is_write { limit } else { limit - limit / 4 });
         ("waiters", limit, &usage.waiters)
     } else {
         return Ok(None);
@@ -153,7 +212,12 @@ fn admit(
     let Some(limit) = limit else { return Ok(None) };
     let taken = take_slot(slots, limit);
     let left = taken.as_ref().map_or(0, |(_, left)| *left);
-    states.push(QuotaState { policy, limit, left, units: AT_A_TIME });
+    states.push(QuotaState {
+        policy,
+        limit,
+        left,
+        units: AT_A_TIME,
+    });
     taken.map(|(place, _)| Some(place)).ok_or(policy)
 }
 
@@ -164,7 +228,12 @@ fn namespace_asked(request: &Request) -> Option<String> {
     let (folder, rest) = path.split_once('/').unwrap_or((path, ""));
     match folder {
         "namespaces" => None,
-        "ns" => Some(percent_decode_str(rest.split('/').next()?).decode_utf8().ok()?.into_owned()),
+        "ns" => Some(
+            percent_decode_str(rest.split('/').next()?)
+                .decode_utf8()
+                .ok()?
+                .into_owned(),
+        ),
         "kv" if !rest.is_empty() => of_key(&percent_decode_str(rest).collect::<Vec<u8>>()),
         "kv" | "watch" => {
             let mut query = Query::parse(request.uri().query()?).ok()?;
@@ -172,7 +241,13 @@ fn namespace_asked(request: &Request) -> Option<String> {
         }
         _ => {
             let token_grant = request.extensions().get::<Arc<TokenGrant>>();
-            Some(token_grant.map(|token_grant| token_grant.home.clone()).unwrap_or_default().as_str().to_owned())
+            Some(
+                token_grant
+                    .map(|token_grant| token_grant.home.clone())
+                    .unwrap_or_default()
+                    .as_str()
+                    .to_owned(),
+            )
         }
     }
 }
@@ -189,7 +264,10 @@ pub(crate) fn may_wait(request: &Request) -> bool {
     let part = match *request.method() {
         Method::GET => {
             // Parsed, because a client can escape the name.
-            let query = request.uri().query().and_then(|query| Query::parse(query).ok());
+            let query = request
+                .uri()
+                .query()
+                .and_then(|query| Query::parse(query).ok());
             return query.is_some_and(|mut query| query.bytes("wait").is_some());
         }
         Method::POST => segments.next(),
@@ -205,13 +283,25 @@ fn exceeded(namespace: &str, policy: &'static str, states: &[QuotaState]) -> Pro
         "namespace {namespace:?} has used up its quota {policy:?}: this member grants {limit}; try again later, or \
          ask an administrator for a higher quota"
     );
-    let facts = Facts { violated_policies: Some(vec![policy]), ..Facts::default() };
-    Problem::new(Kind::QuotaExceeded, detail).retry_after(RETRY_AFTER).with(facts)
+    let facts = Facts {
+        violated_policies: Some(vec![policy]),
+        ..Facts::default()
+    };
+    Problem::new(Kind::QuotaExceeded, detail)
+        .retry_after(RETRY_AFTER)
+        .with(facts)
 }
 
 fn write_headers(states: &[QuotaState], headers: &mut HeaderMap) {
-    let (mut policies, mut limits) = (String::new(), String::new());
-    for QuotaState { policy, limit, left, units: [of_policy, of_limit] } in states {
+    let mut policies = String::new();
+    let mut limits = String::new();
+    for QuotaState {
+        policy,
+        limit,
+        left,
+        units: [of_policy, of_limit],
+    } in states
+    {
         let comma = if policies.is_empty() { "" } else { ", " };
         let written = write!(policies, "{comma}\"{policy}\";q={limit}{of_policy}")
             .and_then(|()| write!(limits, "{comma}\"{policy}\";a={left}{of_limit}"));
@@ -219,7 +309,10 @@ fn write_headers(states: &[QuotaState], headers: &mut HeaderMap) {
     }
     for (name, text) in [(RATE_LIMIT_POLICY, policies), (RATE_LIMIT, limits)] {
         if !text.is_empty() {
-            headers.insert(name, HeaderValue::try_from(text).expect("names and numbers are a header value"));
+            headers.insert(
+                name,
+                HeaderValue::try_from(text).expect("names and numbers are a header value"),
+            );
         }
     }
 }
@@ -231,7 +324,11 @@ mod tests {
     use super::*;
 
     fn request(method: Method, uri: &str) -> Request {
-        Request::builder().method(method).uri(uri).body(Body::empty()).expect("a request")
+        Request::builder()
+            .method(method)
+            .uri(uri)
+            .body(Body::empty())
+            .expect("a request")
     }
 
     #[test]
@@ -249,7 +346,11 @@ mod tests {
             ("/v1/namespaces/pay", None),
             ("/docs", None),
         ] {
-            assert_eq!(namespace_asked(&request(Method::GET, uri)).as_deref(), namespace, "{uri}");
+            assert_eq!(
+                namespace_asked(&request(Method::GET, uri)).as_deref(),
+                namespace,
+                "{uri}"
+            );
         }
     }
 
@@ -262,7 +363,11 @@ mod tests {
             (Method::GET, "/v1/barriers/a?wait=30s", true),
             (Method::GET, "/v1/barriers/a", false),
             (Method::PUT, "/v1/barriers/a", false),
-            (Method::POST, "/v1/locks/a/claims/1f/revocation-requests", false),
+            (
+                Method::POST,
+                "/v1/locks/a/claims/1f/revocation-requests",
+                false,
+            ),
             (Method::POST, "/v1/queues/a/messages", false),
         ] {
             assert_eq!(may_wait(&request(method, uri)), expected, "{uri}");

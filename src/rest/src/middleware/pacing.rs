@@ -1,4 +1,5 @@
-//! Runs streams, waiting reads and the costly requests of authenticated users at the [pace](api::Pace) of their user.
+//! Runs streams, waiting reads and the costly requests of authenticated users at the
+//! [pace](api::Pace) of their user.
 
 use std::pin::pin;
 
@@ -12,16 +13,26 @@ use crate::request::caller;
 use crate::routes::Work;
 use crate::state::Rest;
 
-/// Paces reads, writes that wait or are [costly](Work), and the body of a stream. Other requests pass unchanged.
-pub(crate) async fn pace<F>(rest: &Rest, request: Request, next: impl FnOnce(Request) -> F) -> Response
+/// Paces reads, writes that wait or are [costly](Work), and the body of a stream. Other requests
+/// pass unchanged.
+pub(crate) async fn pace<F>(
+    rest: &Rest,
+    request: Request,
+    next: impl FnOnce(Request) -> F,
+) -> Response
 where
     F: Future<Output = Response>,
 {
-    let work = request.extensions().get::<MatchedPath>().and_then(|route| rest.work.get(route.as_str())).copied();
+    let work = request
+        .extensions()
+        .get::<MatchedPath>()
+        .and_then(|route| rest.work.get(route.as_str()))
+        .copied();
     let is_read = request.method() == Method::GET;
     let is_costly = work == Some(Work::Costly) || (is_read && work != Some(Work::Light));
-    let is_waiting_write =
-        !is_read && rest.handle.auth().is_enabled() && (work == Some(Work::Waiting) || may_wait(&request));
+    let is_waiting_write = !is_read
+        && rest.handle.auth().is_enabled()
+        && (work == Some(Work::Waiting) || may_wait(&request));
     if !is_read && !is_costly && !is_waiting_write {
         return next(request).await;
     }
@@ -36,6 +47,14 @@ where
         return rest.paces.run_waiting(&tenant, answer).await;
     }
     let is_paced = (is_costly && !tenant.is_empty()) || may_wait(&request);
-    let response = if is_paced { rest.paces.of(&tenant).run(next(request)).await } else { next(request).await };
-    if is_stream(&response) { rest.paces.of(&tenant).stream(response) } else { response }
+    let response = if is_paced {
+        rest.paces.of(&tenant).run(next(request)).await
+    } else {
+        next(request).await
+    };
+    if is_stream(&response) {
+        rest.paces.of(&tenant).stream(response)
+    } else {
+        response
+    }
 }

@@ -1,4 +1,5 @@
-//! Usage of quotas by namespaces at this member: writes in a second, streams, and requests that wait.
+//! Usage of quotas by namespaces at this member: writes in a second, streams, and requests that
+//! wait.
 
 use std::collections::HashMap;
 use std::num::NonZeroU32;
@@ -14,7 +15,8 @@ use parking_lot::Mutex;
 /// Number of subjects in a rate limiter from which on idle ones are removed.
 const REMEMBERED_MAX: usize = 10_000;
 
-type Limiter = RateLimiter<String, DashMapStateStore<String>, DefaultClock, StateInformationMiddleware>;
+type Limiter =
+    RateLimiter<String, DashMapStateStore<String>, DefaultClock, StateInformationMiddleware>;
 
 /// Usage of all namespaces at this member.
 #[derive(Debug, Default)]
@@ -46,7 +48,8 @@ impl Drop for Slot {
 }
 
 impl QuotaUsage {
-    /// The usage of a namespace. Callers ask only for namespaces with quotas, so administrators bound the size of the map.
+    /// The usage of a namespace. Callers ask only for namespaces with quotas, so administrators
+    /// bound the size of the map.
     pub(crate) fn of(&self, namespace: &str) -> Arc<NamespaceUsage> {
         let mut all = self.0.lock();
         if let Some(share) = all.get(namespace) {
@@ -57,21 +60,34 @@ impl QuotaUsage {
 }
 
 impl Writes {
-    /// Counts a write of `who`, with `limit` writes in a second. Returns the remainder, or `None` if the limit was reached.
+    /// Counts a write of `who`, with `limit` writes in a second. Returns the remainder, or `None`
+    /// if the limit was reached.
     pub(crate) fn count(&self, limit: u64, who: &str) -> Option<u32> {
         let rate = NonZeroU32::new(u32::try_from(limit).unwrap_or(u32::MAX))?;
         let limiter = self.limiter(rate);
         if limiter.len() > REMEMBERED_MAX {
             limiter.retain_recent();
         }
-        let left = limiter.check_key(&who.to_owned()).ok().map(|left| left.remaining_burst_capacity());
+        let left = limiter
+            .check_key(&who.to_owned())
+            .ok()
+            .map(|left| left.remaining_burst_capacity());
         let take = |spare: u64| spare.checked_sub(1);
-        left.or_else(|| self.spare.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok().map(|_| 0))
+        left.or_else(|| {
+            self.spare
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
+                .ok()
+                .map(|_| 0)
+        })
     }
 
     /// Gives a counted write back, for any subject. At most `limit` writes are kept in this way.
     pub(crate) fn give_back(&self, limit: u64) {
-        _ = self.spare.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |spare| (spare < limit).then(|| spare + 1));
+        _ = self
+            .spare
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |spare| {
+                (spare < limit).then(|| spare + 1)
+            });
     }
 
     /// The limiter for a rate. A change of the rate resets all counts.
@@ -80,7 +96,8 @@ impl Writes {
         if let Some((_, limiter)) = known.as_ref().filter(|(known, _)| *known == rate) {
             return Arc::clone(limiter);
         }
-        let limiter = RateLimiter::dashmap(Rate::per_second(rate)).with_middleware::<StateInformationMiddleware>();
+        let limiter = RateLimiter::dashmap(Rate::per_second(rate))
+            .with_middleware::<StateInformationMiddleware>();
         let limiter = Arc::new(limiter);
         *known = Some((rate, Arc::clone(&limiter)));
         self.spare.store(0, Ordering::Relaxed);
@@ -114,7 +131,10 @@ mod tests {
     fn each_subject_has_its_own_count() {
         let writes = Writes::default();
         let count = |limit, who| writes.count(limit, who);
-        assert_eq!([count(2, "a"), count(2, "a"), count(2, "a")], [Some(1), Some(0), None]);
+        assert_eq!(
+            [count(2, "a"), count(2, "a"), count(2, "a")],
+            [Some(1), Some(0), None]
+        );
         assert_eq!(count(2, "b"), Some(1));
         assert_eq!(count(4, "a"), Some(3), "another quota resets the counts");
         assert_eq!(count(0, "a"), None);

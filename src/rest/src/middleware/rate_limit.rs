@@ -1,4 +1,5 @@
-//! Limits the request rate of an address and of a user. Requests that keep a session alive or release something are exempt.
+//! Limits the request rate of an address and of a user. Requests that keep a session alive or
+//! release something are exempt.
 
 use std::time::Duration;
 
@@ -18,9 +19,14 @@ pub(crate) async fn enforce<F>(request: Request, next: impl FnOnce(Request) -> F
 where
     F: Future<Output = Response>,
 {
-    let is_one_too_many =
-        |allowance: &Allowance| !is_never_refused(request.method(), request.uri().path()) && !allowance.has_one_more();
-    if request.extensions().get::<Allowance>().is_some_and(is_one_too_many) {
+    let is_one_too_many = |allowance: &Allowance| {
+        !is_never_refused(request.method(), request.uri().path()) && !allowance.has_one_more()
+    };
+    if request
+        .extensions()
+        .get::<Allowance>()
+        .is_some_and(is_one_too_many)
+    {
         return refusal("too many requests from this address in a second").into_response();
     }
     next(request).await
@@ -31,7 +37,8 @@ pub(crate) fn refusal(detail: &str) -> Problem {
     Problem::new(Kind::TooManyRequests, detail).retry_after(RETRY_AFTER)
 }
 
-/// Whether a request is exempt from all limits, because it keeps a session alive or releases something. The prefix `/v1` of `path` is optional.
+/// Whether a request is exempt from all limits, because it keeps a session alive or releases
+/// something. The prefix `/v1` of `path` is optional.
 pub(crate) fn is_never_refused(method: &Method, path: &str) -> bool {
     let segments: Vec<&str> = path.split('/').skip(1).collect();
     let segments = segments.strip_prefix(&["v1"]).unwrap_or(&segments);
@@ -40,11 +47,16 @@ pub(crate) fn is_never_refused(method: &Method, path: &str) -> bool {
         resource => resource,
     };
     match resource {
-        ["sessions:keepalive"] | ["sessions", _, "keepalive" | "events"] | ["queues", _, "claims", _, "nack"] => true,
+        ["sessions:keepalive"]
+        | ["sessions", _, "keepalive" | "events"]
+        | ["queues", _, "claims", _, "nack"] => true,
         ["sessions", _] => *method == Method::DELETE,
-        [folder, _, "claims" | "candidates" | "members" | "parties", _] => {
-            *method == Method::DELETE && ResourceKind::of_folder(folder).is_some()
-        }
+        [
+            folder,
+            _,
+            "claims" | "candidates" | "members" | "parties",
+            _,
+        ] => *method == Method::DELETE && ResourceKind::of_folder(folder).is_some(),
         _ => false,
     }
 }
@@ -74,7 +86,10 @@ mod tests {
             (Method::POST, "/queues/a/claims/7.8/nack"),
         ] {
             for prefix in ["", "/v1", "/v1/ns/payments", "/ns/payments"] {
-                assert!(is_never_refused(&method, &format!("{prefix}{path}")), "{method} {prefix}{path}");
+                assert!(
+                    is_never_refused(&method, &format!("{prefix}{path}")),
+                    "{method} {prefix}{path}"
+                );
             }
         }
     }

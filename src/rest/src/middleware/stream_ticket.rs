@@ -1,8 +1,10 @@
-//! Tickets for streams. A browser's `EventSource` cannot send headers, and a token must not be in a URL, because logs and histories keep URLs
-//! (RFC 6750, 2.3). A ticket replaces the token in the URL: for one stream, once, within half a minute.
+//! Tickets for streams. A browser's `EventSource` cannot send headers, and a token must not be in a
+//! URL, because logs and histories keep URLs (RFC 6750, 2.3). A ticket replaces the token in the
+//! URL: for one stream, once, within half a minute.
 //!
-//! This layer replaces a ticket by the token of the request that asked for the ticket, so no other code handles tickets. A ticket is valid only at
-//! the member that issued it. Behind a balancer without sticky sessions, follow streams with `fetch`, which can send the token.
+//! This layer replaces a ticket by the token of the request that asked for the ticket, so no other
+//! code handles tickets. A ticket is valid only at the member that issued it. Behind a balancer
+//! without sticky sessions, follow streams with `fetch`, which can send the token.
 
 use axum::extract::{Request, State};
 use axum::http::header::AUTHORIZATION;
@@ -24,7 +26,11 @@ use crate::state::Rest;
 const STREAM_BYTES_MAX: usize = 8192;
 
 /// Redeems the ticket of a request, if it has one.
-pub(crate) async fn redeem<F>(rest: &Rest, mut request: Request, next: impl FnOnce(Request) -> F) -> Response
+pub(crate) async fn redeem<F>(
+    rest: &Rest,
+    mut request: Request,
+    next: impl FnOnce(Request) -> F,
+) -> Response
 where
     F: Future<Output = Response>,
 {
@@ -54,10 +60,11 @@ pub(crate) struct IssuedTicket {
     expires_in: Span,
 }
 
-/// Issues a URL that opens one stream once, within 30 seconds, at this member. It is for a browser's `EventSource`, which cannot send a token.
+/// Issues a URL that opens one stream once, within 30 seconds, at this member. It is for a
+/// browser's `EventSource`, which cannot send a token.
 ///
-/// An event source that lost its connection requests the same URL again, and gets an error. Then ask for another ticket, with the id of the last
-/// event as `cursor`.
+/// An event source that lost its connection requests the same URL again, and gets an error. Then
+/// ask for another ticket, with the id of the last event as `cursor`.
 #[utoipa::path(
     post,
     path = "/stream-tickets",
@@ -77,14 +84,31 @@ pub(crate) async fn issue(
     Json(TicketRequest { stream }): Json<TicketRequest>,
 ) -> Result<Response, Problem> {
     query.finish()?;
-    let is_stream = stream.len() <= STREAM_BYTES_MAX && stream.starts_with("/v1/") && !stream.contains('#');
+    let is_stream =
+        stream.len() <= STREAM_BYTES_MAX && stream.starts_with("/v1/") && !stream.contains('#');
     if !is_stream || stream.parse::<Uri>().is_err() {
-        return Err(Problem::invalid("stream must be the path of a stream, such as /v1/watch?prefix=app/"));
+        return Err(Problem::invalid(
+            "stream must be the path of a stream, such as /v1/watch?prefix=app/",
+        ));
     }
     // A copy: the header would keep the memory of the whole request.
-    let authorization = headers.get(AUTHORIZATION).and_then(|token| HeaderValue::from_bytes(token.as_bytes()).ok());
-    let ticket = rest.tickets.issue((caller.tenant(), &caller.client()), stream.clone(), authorization)?;
+    let authorization = headers
+        .get(AUTHORIZATION)
+        .and_then(|token| HeaderValue::from_bytes(token.as_bytes()).ok());
+    let ticket = rest.tickets.issue(
+        (caller.tenant(), &caller.client()),
+        stream.clone(),
+        authorization,
+    )?;
     let joint = if stream.contains('?') { '&' } else { '?' };
     let url = format!("{stream}{joint}ticket={ticket}");
-    Ok(reply(StatusCode::CREATED, rest.handle.revision(), [], &IssuedTicket { url, expires_in: LIFE.into() }))
+    Ok(reply(
+        StatusCode::CREATED,
+        rest.handle.revision(),
+        [],
+        &IssuedTicket {
+            url,
+            expires_in: LIFE.into(),
+        },
+    ))
 }

@@ -19,8 +19,8 @@ use crate::request::conditions::accepts;
 /// Lifetime of a ticket.
 pub(crate) const LIFE: Duration = Duration::from_secs(30);
 
-/// Maximum number of valid tickets. One user may have half of them. At the limit, a new ticket replaces the oldest of the tenant with the
-/// most tickets.
+/// Maximum number of valid tickets. One user may have half of them. At the limit, a new ticket
+/// replaces the oldest of the tenant with the most tickets.
 const OUT_MAX: usize = 10_000;
 
 /// Valid tickets.
@@ -48,12 +48,15 @@ impl Tickets {
         let mut random = [0; 24];
         let filled = SystemRandom::new().fill(&mut random);
         filled.map_err(|_| Problem::new(Kind::Internal, "the system has no random numbers"))?;
-        let (name, now) = (URL_SAFE_NO_PAD.encode(random), Instant::now());
+        let name = URL_SAFE_NO_PAD.encode(random);
+        let now = Instant::now();
         let mut out = self.0.lock();
         out.retain(|_, ticket| ticket.until > now);
         let of_user = out.values().filter(|ticket| ticket.user == user).count();
         if of_user >= OUT_MAX / 2 {
-            return Err(Problem::new(Kind::TooManyRequests, "too many unused tickets").retry_after(LIFE));
+            return Err(
+                Problem::new(Kind::TooManyRequests, "too many unused tickets").retry_after(LIFE),
+            );
         }
         if out.len() >= OUT_MAX
             && let Some(oldest) = oldest_of_largest_tenant(&out)
@@ -62,32 +65,58 @@ impl Tickets {
         }
         out.insert(
             name.clone(),
-            Ticket { tenant: tenant.to_owned(), user: user.to_owned(), stream, authorization, until: now + LIFE },
+            Ticket {
+                tenant: tenant.to_owned(),
+                user: user.to_owned(),
+                stream,
+                authorization,
+                until: now + LIFE,
+            },
         );
         Ok(name)
     }
 
-    /// Replaces the ticket in a request for a stream by its token. The ticket is then used up, even if the request fails.
+    /// Replaces the ticket in a request for a stream by its token. The ticket is then used up, even
+    /// if the request fails.
     ///
     /// # Errors
     ///
-    /// The ticket is invalid or for another stream, or the request does not ask for a stream. In the last case the ticket stays valid.
+    /// The ticket is invalid or for another stream, or the request does not ask for a stream. In
+    /// the last case the ticket stays valid.
     pub(crate) fn redeem(&self, request: &mut Request) -> Result<(), Problem> {
-        let is_of_event_source = *request.method() == Method::GET && accepts(request.headers(), EVENT_STREAM);
-        let Some((stream, name)) = ticketed(request.uri()) else { return Ok(()) };
+        let is_of_event_source =
+            *request.method() == Method::GET && accepts(request.headers(), EVENT_STREAM);
+        let Some((stream, name)) = ticketed(request.uri()) else {
+            return Ok(());
+        };
         if !is_of_event_source {
             let detail = "a request with a ticket must use GET and send the header Accept: text/event-stream";
             let is_ticket = self.0.lock().contains_key(name);
-            return if is_ticket { Err(Problem::new(Kind::Unauthenticated, detail)) } else { Ok(()) };
+            return if is_ticket {
+                Err(Problem::new(Kind::Unauthenticated, detail))
+            } else {
+                Ok(())
+            };
         }
-        let ticket =
-            self.0.lock().remove(name).filter(|ticket| ticket.until > Instant::now() && ticket.stream == stream);
-        let detail = "the ticket was used, has expired, is for another stream, or is from another member";
+        let ticket = self
+            .0
+            .lock()
+            .remove(name)
+            .filter(|ticket| ticket.until > Instant::now() && ticket.stream == stream);
+        let detail =
+            "the ticket was used, has expired, is for another stream, or is from another member";
         let ticket = ticket.ok_or_else(|| Problem::new(Kind::Unauthenticated, detail))?;
-        *request.uri_mut() = ticket.stream.parse().map_err(|_| Problem::invalid("the URL of the stream is invalid"))?;
+        *request.uri_mut() = ticket
+            .stream
+            .parse()
+            .map_err(|_| Problem::invalid("the URL of the stream is invalid"))?;
         let headers = request.headers_mut();
         headers.remove(AUTHORIZATION);
-        headers.extend(ticket.authorization.map(|authorization| (AUTHORIZATION, authorization)));
+        headers.extend(
+            ticket
+                .authorization
+                .map(|authorization| (AUTHORIZATION, authorization)),
+        );
         Ok(())
     }
 }
@@ -96,10 +125,15 @@ impl Tickets {
 fn oldest_of_largest_tenant(tickets: &HashMap<String, Ticket>) -> Option<String> {
     let mut tenants: HashMap<&str, (usize, (Instant, &String))> = HashMap::new();
     for (name, ticket) in tickets {
-        let (count, oldest) = tenants.entry(&ticket.tenant).or_insert((0, (ticket.until, name)));
+        let (count, oldest) = tenants
+            .entry(&ticket.tenant)
+            .or_insert((0, (ticket.until, name)));
         (*count, *oldest) = (*count + 1, (ticket.until, name).min(*oldest));
     }
-    tenants.into_values().max_by_key(|(count, _)| *count).map(|(_, (_, name))| name.clone())
+    tenants
+        .into_values()
+        .max_by_key(|(count, _)| *count)
+        .map(|(_, (_, name))| name.clone())
 }
 
 /// The URL of the stream, and the ticket at its end.
@@ -118,49 +152,110 @@ mod tests {
     const TOKEN: HeaderValue = HeaderValue::from_static("Bearer t");
 
     /// URL and token of a request after this layer.
-    fn redeemed(tickets: &Tickets, uri: &str, accept: &str) -> Result<(String, Option<HeaderValue>), Kind> {
-        let mut request = Request::builder().uri(uri).header(ACCEPT, accept).body(Body::empty()).unwrap();
-        tickets.redeem(&mut request).map_err(|problem| problem.kind())?;
-        Ok((request.uri().to_string(), request.headers().get(AUTHORIZATION).cloned()))
+    fn redeemed(
+        tickets: &Tickets,
+        uri: &str,
+        accept: &str,
+    ) -> Result<(String, Option<HeaderValue>), Kind> {
+        let mut request = Request::builder()
+            .uri(uri)
+            .header(ACCEPT, accept)
+            .body(Body::empty())
+            .unwrap();
+        tickets
+            .redeem(&mut request)
+            .map_err(|problem| problem.kind())?;
+        Ok((
+            request.uri().to_string(),
+            request.headers().get(AUTHORIZATION).cloned(),
+        ))
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_ticket_opens_its_stream_once_and_soon() {
         let tickets = Tickets::default();
-        let issue = |stream: &str| tickets.issue(("alice", "alice"), stream.to_owned(), Some(TOKEN)).unwrap();
+        let issue = |stream: &str| {
+            tickets
+                .issue(("alice", "alice"), stream.to_owned(), Some(TOKEN))
+                .unwrap()
+        };
         let redeem = |uri: &str| redeemed(&tickets, uri, EVENT_STREAM);
         let refused = Err(Kind::Unauthenticated);
 
         let watch = format!("/v1/watch?prefix=a&ticket={}", issue("/v1/watch?prefix=a"));
-        assert_eq!(redeem(&watch), Ok(("/v1/watch?prefix=a".to_owned(), Some(TOKEN))));
+        assert_eq!(
+            redeem(&watch),
+            Ok(("/v1/watch?prefix=a".to_owned(), Some(TOKEN)))
+        );
         assert_eq!(redeem(&watch), refused, "once");
-        assert_eq!(redeem(&format!("/v1/watch?prefix=b&ticket={}", issue("/v1/watch?prefix=a"))), refused);
-        let events = format!("/v1/elections/a/events?ticket={}", issue("/v1/elections/a/events"));
-        assert_eq!(redeem(&events), Ok(("/v1/elections/a/events".to_owned(), Some(TOKEN))));
+        assert_eq!(
+            redeem(&format!(
+                "/v1/watch?prefix=b&ticket={}",
+                issue("/v1/watch?prefix=a")
+            )),
+            refused
+        );
+        let events = format!(
+            "/v1/elections/a/events?ticket={}",
+            issue("/v1/elections/a/events")
+        );
+        assert_eq!(
+            redeem(&events),
+            Ok(("/v1/elections/a/events".to_owned(), Some(TOKEN)))
+        );
 
         let late = issue("/v1/watch?prefix=a");
         tokio::time::advance(LIFE).await;
-        assert_eq!(redeem(&format!("/v1/watch?prefix=a&ticket={late}")), refused);
-        assert_eq!(redeem("/v1/watch?prefix=a"), Ok(("/v1/watch?prefix=a".to_owned(), None)));
+        assert_eq!(
+            redeem(&format!("/v1/watch?prefix=a&ticket={late}")),
+            refused
+        );
+        assert_eq!(
+            redeem("/v1/watch?prefix=a"),
+            Ok(("/v1/watch?prefix=a".to_owned(), None))
+        );
         let key = format!("/v1/kv/a?ticket={}", issue("/v1/kv/a"));
-        assert_eq!(redeemed(&tickets, &key, "application/json"), refused, "only streams have tickets");
+        assert_eq!(
+            redeemed(&tickets, &key, "application/json"),
+            refused,
+            "only streams have tickets"
+        );
         let other = "/v1/kv/a?ticket=none";
-        assert_eq!(redeemed(&tickets, other, "application/json"), Ok((other.to_owned(), None)));
+        assert_eq!(
+            redeemed(&tickets, other, "application/json"),
+            Ok((other.to_owned(), None))
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn tickets_are_bounded_and_other_users_still_get_one() {
         let tickets = Tickets::default();
-        let issue = |user: &str| tickets.issue((user.split('#').next().unwrap(), user), "/v1/watch".to_owned(), None);
+        let issue = |user: &str| {
+            tickets.issue(
+                (user.split('#').next().unwrap(), user),
+                "/v1/watch".to_owned(),
+                None,
+            )
+        };
         assert!(issue("carol").is_ok());
         tokio::time::advance(LIFE / 4).await;
         assert!((0..OUT_MAX / 2).all(|_| issue("alice").is_ok()));
         assert_eq!(issue("alice").unwrap_err().kind(), Kind::TooManyRequests);
         tokio::time::advance(LIFE / 4).await;
         assert!((0..OUT_MAX / 2 + 10).all(|subject| issue(&format!("shop#{subject}")).is_ok()));
-        let of = |tenant: &str| tickets.0.lock().values().filter(|ticket| ticket.tenant == tenant).count();
+        let of = |tenant: &str| {
+            tickets
+                .0
+                .lock()
+                .values()
+                .filter(|ticket| ticket.tenant == tenant)
+                .count()
+        };
         assert_eq!((of("carol"), of("alice") + of("shop")), (1, OUT_MAX - 1));
-        assert!(of("alice").abs_diff(of("shop")) <= 1, "the largest tenants lose tickets");
+        assert!(
+            of("alice").abs_diff(of("shop")) <= 1,
+            "the largest tenants lose tickets"
+        );
         tokio::time::advance(LIFE).await;
         assert!(issue("alice").is_ok());
     }

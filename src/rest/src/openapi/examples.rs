@@ -1,7 +1,8 @@
 //! Adds examples to the description of the API.
 //!
-//! Types define examples for their fields. This module combines them for whole requests and answers. So a field has the
-//! same example everywhere, and a new operation gets its examples automatically.
+//! Types define examples for their fields. This module combines them for whole requests and
+//! answers. So a field has the same example everywhere, and a new operation gets its examples
+//! automatically.
 
 use std::collections::BTreeSet;
 
@@ -47,7 +48,10 @@ const TEXTS: [(&str, &str); 15] = [
     ("resource", "/v1/locks/nightly"),
     ("session", "694d805f7877a227"),
     ("sessions", "694d805f7877a227"),
-    ("text", "The lock was not free within `wait`. `holder` has its session."),
+    (
+        "text",
+        "The lock was not free within `wait`. `holder` has its session.",
+    ),
     ("title", "The lock is held"),
     ("to", "cdf818194e3a8c32.18423"),
     ("token", "18420"),
@@ -61,21 +65,35 @@ pub(crate) struct TypeExamples(Value);
 pub(crate) fn add(api: &mut OpenApi) {
     let types = TypeExamples::of(api);
     let mut whole = BTreeSet::new();
-    for operation in api.paths.paths.values_mut().flat_map(operations).map(|(_, operation)| operation) {
+    for operation in api
+        .paths
+        .paths
+        .values_mut()
+        .flat_map(operations)
+        .map(|(_, operation)| operation)
+    {
         for parameter in operation.parameters.iter_mut().flatten() {
-            let RefOr::T(parameter) = parameter else { continue };
+            let RefOr::T(parameter) = parameter else {
+                continue;
+            };
             let example = match parameter.required {
                 // The console would send the example as if its user had entered it.
                 Required::False => None,
-                Required::True if parameter.parameter_in == ParameterIn::Path && !has_example(parameter) => {
+                Required::True
+                    if parameter.parameter_in == ParameterIn::Path && !has_example(parameter) =>
+                {
                     text_of(&parameter.name)
                 }
                 Required::True => continue,
             };
-            *parameter = ParameterBuilder::from(parameter.clone()).example(example).build();
+            *parameter = ParameterBuilder::from(parameter.clone())
+                .example(example)
+                .build();
         }
         if let Some(RefOr::T(body)) = &mut operation.request_body {
-            body.content.values_mut().for_each(|content| fill_in(content, &types));
+            body.content
+                .values_mut()
+                .for_each(|content| fill_in(content, &types));
         }
         let events = streams::events_of(operation);
         for (description, media_type, content) in contents(operation) {
@@ -83,20 +101,29 @@ pub(crate) fn add(api: &mut OpenApi) {
                 (problem::CONTENT_TYPE, _) => {
                     let kind = kind_in(description).slug();
                     let example = Ref::new(format!("#/components/examples/{kind}"));
-                    content.examples.insert(kind.to_owned(), RefOr::Ref(example));
+                    content
+                        .examples
+                        .insert(kind.to_owned(), RefOr::Ref(example));
                 }
-                ("application/octet-stream" | "application/x-tar", _) => content.example = text_of("value"),
+                ("application/octet-stream" | "application/x-tar", _) => {
+                    content.example = text_of("value")
+                }
                 ("application/yaml", _) => {
                     let sets = "sets:\n- app: shop\n  env: prod\n  values:\n    pool.size: 50\n";
                     content.example = Some(sets.into());
                 }
                 // The operation has its own example.
                 _ if content.example.is_some() => {}
-                (EVENT_STREAM | NDJSON, _) => content.example = streams::example(media_type, &events, &types),
-                (_, Some(RefOr::Ref(reference))) => _ = whole.insert(name_in(&reference.ref_location).to_owned()),
+                (EVENT_STREAM | NDJSON, _) => {
+                    content.example = streams::example(media_type, &events, &types)
+                }
+                (_, Some(RefOr::Ref(reference))) => {
+                    _ = whole.insert(name_in(&reference.ref_location).to_owned())
+                }
                 (_, Some(RefOr::T(schema))) => {
-                    content.example =
-                        serde_json::to_value(schema).ok().and_then(|schema| types.example(&schema, "", 0));
+                    content.example = serde_json::to_value(schema)
+                        .ok()
+                        .and_then(|schema| types.example(&schema, "", 0));
                 }
                 (_, None) => {}
             }
@@ -109,15 +136,21 @@ pub(crate) fn add(api: &mut OpenApi) {
         }
     }
     for kind in Kind::ALL {
-        let problem = Problem::new(kind, kind.title()).into_document("5f0c2a91-1b".to_owned(), Revision::new(18_423));
+        let problem = Problem::new(kind, kind.title())
+            .into_document("5f0c2a91-1b".to_owned(), Revision::new(18_423));
         let value = serde_json::to_value(problem).expect("a problem is texts and numbers");
-        let example = ExampleBuilder::new().summary(kind.title()).value(Some(value)).build();
-        components.examples.insert(kind.slug().to_owned(), RefOr::T(example));
+        let example = ExampleBuilder::new()
+            .summary(kind.title())
+            .value(Some(value))
+            .build();
+        components
+            .examples
+            .insert(kind.slug().to_owned(), RefOr::T(example));
     }
 }
 
-/// Adds the example of its type to a request body. The console fills it in. `wait` is left out, because the console
-/// would seem to hang.
+/// Adds the example of its type to a request body. The console fills it in. `wait` is left out,
+/// because the console would seem to hang.
 fn fill_in(content: &mut RefOr<Content>, types: &TypeExamples) {
     let RefOr::T(content) = content else { return };
     if content.example.is_none()
@@ -130,23 +163,47 @@ fn fill_in(content: &mut RefOr<Content>, types: &TypeExamples) {
     }
 }
 
-/// All contents of an operation's requests and answers: the description of the answer, the media type, and the content.
-pub(crate) fn contents(operation: &mut Operation) -> impl Iterator<Item = (&str, &str, &mut Content)> {
-    let taken = operation.request_body.iter_mut().filter_map(|body| match body {
-        RefOr::T(body) => Some(body.content.iter_mut().map(|(media_type, content)| ("", media_type.as_str(), content))),
-        RefOr::Ref(_) => None,
-    });
-    let answered = operation.responses.responses.values_mut().filter_map(|response| match response {
-        RefOr::T(Response { description, content, .. }) => {
-            let description = description.as_str();
-            Some(content.iter_mut().map(move |(media_type, content)| (description, media_type.as_str(), content)))
-        }
-        RefOr::Ref(_) => None,
-    });
-    taken.flatten().chain(answered.flatten()).filter_map(|(description, media_type, content)| match content {
-        RefOr::T(content) => Some((description, media_type, content)),
-        RefOr::Ref(_) => None,
-    })
+/// All contents of an operation's requests and answers: the description of the answer, the media
+/// type, and the content.
+pub(crate) fn contents(
+    operation: &mut Operation,
+) -> impl Iterator<Item = (&str, &str, &mut Content)> {
+    let taken = operation
+        .request_body
+        .iter_mut()
+        .filter_map(|body| match body {
+            RefOr::T(body) => Some(
+                body.content
+                    .iter_mut()
+                    .map(|(media_type, content)| ("", media_type.as_str(), content)),
+            ),
+            RefOr::Ref(_) => None,
+        });
+    let answered =
+        operation
+            .responses
+            .responses
+            .values_mut()
+            .filter_map(|response| match response {
+                RefOr::T(Response {
+                    description,
+                    content,
+                    ..
+                }) => {
+                    let description = description.as_str();
+                    Some(content.iter_mut().map(move |(media_type, content)| {
+                        (description, media_type.as_str(), content)
+                    }))
+                }
+                RefOr::Ref(_) => None,
+            });
+    taken
+        .flatten()
+        .chain(answered.flatten())
+        .filter_map(|(description, media_type, content)| match content {
+            RefOr::T(content) => Some((description, media_type, content)),
+            RefOr::Ref(_) => None,
+        })
 }
 
 fn has_example(parameter: &Parameter) -> bool {
@@ -155,7 +212,11 @@ fn has_example(parameter: &Parameter) -> bool {
 
 /// The problem that a description names first.
 fn kind_in(description: &str) -> Kind {
-    description.split('`').nth(1).and_then(Kind::of_slug).unwrap_or(Kind::NoQuorum)
+    description
+        .split('`')
+        .nth(1)
+        .and_then(Kind::of_slug)
+        .unwrap_or(Kind::NoQuorum)
 }
 
 fn name_in(reference: &str) -> &str {
@@ -178,7 +239,10 @@ fn set(schema: &mut Schema, example: Option<Value>) {
 
 impl TypeExamples {
     fn of(api: &OpenApi) -> Self {
-        let schemas = api.components.as_ref().map(|components| &components.schemas);
+        let schemas = api
+            .components
+            .as_ref()
+            .map(|components| &components.schemas);
         Self(serde_json::to_value(schemas).expect("schemas are JSON"))
     }
 
@@ -196,23 +260,42 @@ impl TypeExamples {
             return self.example(self.0.get(name_in(reference))?, field, depth + 1);
         }
         let first = |list: &str| schema[list].get(0);
-        if let Some(own) = schema.get("example").or(first("examples")).or(schema.get("const")).or(first("enum")) {
+        if let Some(own) = schema
+            .get("example")
+            .or(first("examples"))
+            .or(schema.get("const"))
+            .or(first("enum"))
+        {
             return Some(own.clone());
         }
         if let Some(parts) = schema["allOf"].as_array() {
-            let parts = parts.iter().map(|part| match self.example(part, field, depth + 1)? {
-                Value::Object(fields) => Some(fields),
-                _ => None,
-            });
-            return Some(Value::Object(parts.collect::<Option<Vec<Map<_, _>>>>()?.into_iter().flatten().collect()));
+            let parts = parts
+                .iter()
+                .map(|part| match self.example(part, field, depth + 1)? {
+                    Value::Object(fields) => Some(fields),
+                    _ => None,
+                });
+            return Some(Value::Object(
+                parts
+                    .collect::<Option<Vec<Map<_, _>>>>()?
+                    .into_iter()
+                    .flatten()
+                    .collect(),
+            ));
         }
         if let Some(choices) = schema["oneOf"].as_array().or(schema["anyOf"].as_array()) {
-            return self.example(choices.iter().find(|choice| choice["type"] != "null")?, field, depth + 1);
+            return self.example(
+                choices.iter().find(|choice| choice["type"] != "null")?,
+                field,
+                depth + 1,
+            );
         }
         if let Some(fields) = schema["properties"].as_object() {
             return self.fields(schema, fields, depth);
         }
-        let is = |kind: &str| schema["type"] == kind || schema["type"].get(0).is_some_and(|first| first == kind);
+        let is = |kind: &str| {
+            schema["type"] == kind || schema["type"].get(0).is_some_and(|first| first == kind)
+        };
         if is("array") {
             Some(vec![self.example(&schema["items"], field, depth + 1)?].into())
         } else if is("object") {
@@ -220,7 +303,10 @@ impl TypeExamples {
         } else if is("boolean") {
             Some(false.into())
         } else if is("integer") || is("number") {
-            NUMBERS.iter().find(|(name, _)| *name == field).map(|(_, number)| (*number).into())
+            NUMBERS
+                .iter()
+                .find(|(name, _)| *name == field)
+                .map(|(_, number)| (*number).into())
         } else {
             text_of(field)
         }
@@ -228,18 +314,25 @@ impl TypeExamples {
 
     /// An object with its required fields, and the optional ones that have an example of their own.
     fn fields(&self, schema: &Value, fields: &Map<String, Value>, depth: usize) -> Option<Value> {
-        let is_required =
-            |name: &str| schema["required"].as_array().is_some_and(|all| all.iter().any(|one| one == name));
+        let is_required = |name: &str| {
+            schema["required"]
+                .as_array()
+                .is_some_and(|all| all.iter().any(|one| one == name))
+        };
         let shown = fields.iter().filter(|(name, field)| {
             is_required(name) || field.get("example").is_some() || field.get("examples").is_some()
         });
-        let shown = shown.map(|(name, field)| Some((name.clone(), self.example(field, name, depth + 1)?)));
+        let shown =
+            shown.map(|(name, field)| Some((name.clone(), self.example(field, name, depth + 1)?)));
         shown.collect::<Option<Map<_, _>>>().map(Value::Object)
     }
 }
 
 fn text_of(field: &str) -> Option<Value> {
-    TEXTS.iter().find(|(name, _)| *name == field).map(|(_, text)| (*text).into())
+    TEXTS
+        .iter()
+        .find(|(name, _)| *name == field)
+        .map(|(_, text)| (*text).into())
 }
 
 #[cfg(test)]
@@ -256,17 +349,22 @@ mod tests {
         for (path, item) in &mut api.paths.paths {
             for (method, operation) in operations(item) {
                 for parameter in operation.parameters.iter().flatten() {
-                    let RefOr::T(parameter) = parameter else { continue };
+                    let RefOr::T(parameter) = parameter else {
+                        continue;
+                    };
                     if parameter.parameter_in == ParameterIn::Path && !has_example(parameter) {
                         missing.insert(format!("{method} {path}: parameter {}", parameter.name));
                     }
                 }
                 for (_, media_type, content) in contents(operation) {
                     let of_type = match &content.schema {
-                        Some(RefOr::Ref(reference)) => &types.0[name_in(&reference.ref_location)]["example"],
+                        Some(RefOr::Ref(reference)) => {
+                            &types.0[name_in(&reference.ref_location)]["example"]
+                        }
                         Some(RefOr::T(_)) | None => &Value::Null,
                     };
-                    if content.example.is_none() && content.examples.is_empty() && of_type.is_null() {
+                    if content.example.is_none() && content.examples.is_empty() && of_type.is_null()
+                    {
                         missing.insert(format!("{method} {path}: {media_type}"));
                     }
                 }

@@ -1,19 +1,33 @@
-//! Texts that follow from the rows in `recipes/src/resource_kind.rs`: the groups of operations in the description of the API, and the table in
-//! `docs/recipes.md`.
+//! Texts that follow from the rows in `recipes/src/resource_kind.rs`: the groups of operations in
+//! the description of the API, and the table in `docs/recipes.md`.
 
 use recipes::ResourceKind;
 use utoipa::openapi::OpenApi;
 use utoipa::openapi::tag::{Tag, TagBuilder};
 
-/// Describes the groups of recipes, in the order of the kinds. The tag of a kind is that of its list. Kinds with the same tag share a description.
+/// Describes the groups of recipes, in the order of the kinds. The tag of a kind is that of its
+/// list. Kinds with the same tag share a description.
 pub(crate) fn add_tags(api: &mut OpenApi) {
     let mut tags: Vec<Tag> = Vec::new();
     for kind in ResourceKind::ALL {
-        let path = api.paths.paths.get(&format!("/{}", kind.folder())).and_then(|path| path.get.as_ref());
-        let name = path.and_then(|list| list.tags.as_ref()?.first()).expect("each kind has a list with a tag");
+        let path = api
+            .paths
+            .paths
+            .get(&format!("/{}", kind.folder()))
+            .and_then(|path| path.get.as_ref());
+        let name = path
+            .and_then(|list| list.tags.as_ref()?.first())
+            .expect("each kind has a list with a tag");
         match tags.iter_mut().find(|tag| tag.name == *name) {
-            Some(tag) => *tag.description.get_or_insert_default() += &format!(" {}", kind.description()),
-            None => tags.push(TagBuilder::new().name(name).description(Some(kind.description())).build()),
+            Some(tag) => {
+                *tag.description.get_or_insert_default() += &format!(" {}", kind.description())
+            }
+            None => tags.push(
+                TagBuilder::new()
+                    .name(name)
+                    .description(Some(kind.description()))
+                    .build(),
+            ),
         }
     }
     // The group of sessions comes first, because all examples name one.
@@ -46,7 +60,10 @@ mod tests {
         let head = "|---|---|\n";
         let (before, table) = text.split_once(head).unwrap();
         let (_, after) = table.split_once("\n\n").unwrap();
-        check_file("docs/recipes.md", &[before, head, &rows.concat(), "\n", after].concat());
+        check_file(
+            "docs/recipes.md",
+            &[before, head, &rows.concat(), "\n", after].concat(),
+        );
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! The OpenAPI description of the REST API, in the files of `openapi/`.
 //!
-//! The handlers define operations and types. This module adds what operations have in common, and examples. Members
-//! serve the files. A test compares them with the handlers, or writes them (`make openapi`); so every change of the API
-//! appears in reviews. There are two versions: most tools read OpenAPI 3.1, and 3.2 can describe streams.
+//! The handlers define operations and types. This module adds what operations have in common, and
+//! examples. Members serve the files. A test compares them with the handlers, or writes them
+//! (`make openapi`); so every change of the API appears in reviews. There are two versions: most
+//! tools read OpenAPI 3.1, and 3.2 can describe streams.
 
 pub(crate) mod examples;
 pub(crate) mod kinds;
@@ -20,8 +21,8 @@ use utoipa::openapi::path::{Operation, PathItem};
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::server::{Server, ServerBuilder, ServerVariableBuilder};
 use utoipa::openapi::{
-    Content, InfoBuilder, KnownFormat, ObjectBuilder, OpenApi, Ref, RefOr, Required, ResponseBuilder, Schema,
-    SchemaFormat, Type,
+    Content, InfoBuilder, KnownFormat, ObjectBuilder, OpenApi, Ref, RefOr, Required,
+    ResponseBuilder, Schema, SchemaFormat, Type,
 };
 use utoipa_axum::router::OpenApiRouter;
 
@@ -41,7 +42,8 @@ use crate::routes::{Operations, Routes};
 use crate::sessions::events::{LostClaim, RevokeRequested, SessionEnded};
 use crate::state::Rest;
 
-/// The default server. Only the pages about problems and the public keys of fencing tokens have another one.
+/// The default server. Only the pages about problems and the public keys of fencing tokens have
+/// another one.
 const BASE: &str = "/v1";
 
 /// The server of operations that exist once in every namespace.
@@ -83,7 +85,8 @@ operation names. A stream ends with `auth-expired` when its token expires. Claim
 **Waiting.** A request waits for at most the time in `wait`, and keeps the session alive that it names. A client that \
 closes the connection gives up its place in the queue.";
 
-/// The types that only streams use, and the groups of operations. [`kinds`] adds the groups of recipes.
+/// The types that only streams use, and the groups of operations. [`kinds`] adds the groups of
+/// recipes.
 #[derive(utoipa::OpenApi)]
 #[openapi(
     components(schemas(Changes, KeyChange, Snapshot, Reset, Progress, LostClaim, Candidates, NoLeader, LockFree, LockHeld, LockQueue, CursorReset, ListPart, ListChange, Goaway, AuthExpired, RevokeRequested, SessionEnded, ProblemDocument,
@@ -105,46 +108,67 @@ struct StreamTypes;
 
 /// The complete description.
 pub(crate) fn document() -> OpenApi {
-    let Routes { router, operations, .. } = all_routes();
-    let mut api = OpenApiRouter::<Rest>::with_openapi(head()).merge(router).into_openapi();
+    let Routes {
+        router, operations, ..
+    } = all_routes();
+    let mut api = OpenApiRouter::<Rest>::with_openapi(head())
+        .merge(router)
+        .into_openapi();
     finish(&mut api, &operations);
     api
 }
 
 /// The description without operations.
 fn head() -> OpenApi {
-    let info =
-        InfoBuilder::new().title("Quorate").version(env!("CARGO_PKG_VERSION")).description(Some(DESCRIPTION)).build();
+    let info = InfoBuilder::new()
+        .title("Quorate")
+        .version(env!("CARGO_PKG_VERSION"))
+        .description(Some(DESCRIPTION))
+        .build();
     let mut api = StreamTypes::openapi();
     api.info = info;
-    let namespace = ServerVariableBuilder::new().default_value("default").description(Some("The namespace"));
+    let namespace = ServerVariableBuilder::new()
+        .default_value("default")
+        .description(Some("The namespace"));
     api.servers = Some(vec![
-        ServerBuilder::new().url(BASE).description(Some("Namespace `default`, or that of the access token")).build(),
+        ServerBuilder::new()
+            .url(BASE)
+            .description(Some("Namespace `default`, or that of the access token"))
+            .build(),
         ServerBuilder::new()
             .url(BASE_OF_NAMESPACE)
             .description(Some("The namespace of your choice"))
             .parameter("ns", namespace)
             .build(),
     ]);
-    let bearer =
-        HttpBuilder::new().scheme(HttpAuthScheme::Bearer).description(Some("A token of a user, or an access token"));
-    api.components.get_or_insert_default().add_security_scheme(BEARER, SecurityScheme::Http(bearer.build()));
+    let bearer = HttpBuilder::new()
+        .scheme(HttpAuthScheme::Bearer)
+        .description(Some("A token of a user, or an access token"));
+    api.components
+        .get_or_insert_default()
+        .add_security_scheme(BEARER, SecurityScheme::Http(bearer.build()));
     api
 }
 
-/// Completes the description with the common parts of all operations, and with the data of the route table. Each
-/// operation appears once, with its servers.
+/// Completes the description with the common parts of all operations, and with the data of the
+/// route table. Each operation appears once, with its servers.
 fn finish(document: &mut OpenApi, known: &Operations) {
     let routes = std::mem::take(&mut document.paths.paths);
-    let in_namespaces = routes.keys().filter_map(|route| route.strip_prefix(BASE_OF_NAMESPACE));
+    let in_namespaces = routes
+        .keys()
+        .filter_map(|route| route.strip_prefix(BASE_OF_NAMESPACE));
     let in_namespaces: BTreeSet<String> = in_namespaces.map(str::to_owned).collect();
-    let routes = routes.into_iter().filter(|(route, _)| !route.starts_with(BASE_OF_NAMESPACE));
+    let routes = routes
+        .into_iter()
+        .filter(|(route, _)| !route.starts_with(BASE_OF_NAMESPACE));
     let paths = routes.map(|(route, mut item)| {
         for (method, operation) in operations(&mut item) {
             finish_operation(operation);
             operation.security = security(known, &method, &route);
         }
-        let (server, path) = route.strip_prefix(BASE).map_or(("/", route.as_str()), |path| (BASE, path));
+        let (server, path) = route
+            .strip_prefix(BASE)
+            .map_or(("/", route.as_str()), |path| (BASE, path));
         if !in_namespaces.contains(path) {
             item.servers = Some(vec![Server::new(server)]);
         }
@@ -159,14 +183,19 @@ fn finish(document: &mut OpenApi, known: &Operations) {
 
 /// Adds the bounds of unsigned 32-bit numbers, which the format `int32` does not express.
 fn bound_numbers(document: &mut OpenApi) {
-    let schemas = document.components.iter_mut().flat_map(|components| components.schemas.values_mut());
+    let schemas = document
+        .components
+        .iter_mut()
+        .flat_map(|components| components.schemas.values_mut());
     let objects = schemas.flat_map(|schema| match schema {
         // A type that includes the fields of another.
         RefOr::T(Schema::AllOf(parts)) => parts.items.iter_mut().collect(),
         schema => vec![schema],
     });
     for object in objects {
-        let RefOr::T(Schema::Object(object)) = object else { continue };
+        let RefOr::T(Schema::Object(object)) = object else {
+            continue;
+        };
         for property in object.properties.values_mut() {
             if let RefOr::T(Schema::Object(number)) = property
                 && number.format == Some(SchemaFormat::KnownFormat(KnownFormat::Int32))
@@ -180,7 +209,14 @@ fn bound_numbers(document: &mut OpenApi) {
 }
 
 pub(crate) fn operations(item: &mut PathItem) -> impl Iterator<Item = (Method, &mut Operation)> {
-    let PathItem { get, put, post, delete, patch, .. } = item;
+    let PathItem {
+        get,
+        put,
+        post,
+        delete,
+        patch,
+        ..
+    } = item;
     let all = [
         (Method::GET, get),
         (Method::PUT, put),
@@ -188,42 +224,65 @@ pub(crate) fn operations(item: &mut PathItem) -> impl Iterator<Item = (Method, &
         (Method::DELETE, delete),
         (Method::PATCH, patch),
     ];
-    all.into_iter().filter_map(|(method, operation)| Some((method, operation.as_mut()?)))
+    all.into_iter()
+        .filter_map(|(method, operation)| Some((method, operation.as_mut()?)))
 }
 
 /// The scope that an access token needs for an operation, or no token while authentication is off.
 fn security(known: &Operations, method: &Method, path: &str) -> Option<Vec<SecurityRequirement>> {
     let callers = known.callers(method, path)?;
     let path = path.replace(['{', '}', '*'], "");
-    let RequiredScope { scope, .. } = RequiredScope::of(callers, &path.parse().ok()?, &Namespace::default())?;
-    Some(vec![SecurityRequirement::new(BEARER, [scope]), SecurityRequirement::default()])
+    let RequiredScope { scope, .. } =
+        RequiredScope::of(callers, &path.parse().ok()?, &Namespace::default())?;
+    Some(vec![
+        SecurityRequirement::new(BEARER, [scope]),
+        SecurityRequirement::default(),
+    ])
 }
 
-/// Adds the parts that handlers leave out: the common parts of streams, the body of refusals, and any other problem.
+/// Adds the parts that handlers leave out: the common parts of streams, the body of refusals, and
+/// any other problem.
 fn finish_operation(operation: &mut Operation) {
     streams::finish(operation);
     if let Some(RefOr::T(body)) = &mut operation.request_body {
         // A missing body means the same as an empty one.
         body.required = Some(Required::False);
-        body.content.iter_mut().for_each(|(media_type, content)| finish_content(media_type, content));
+        body.content
+            .iter_mut()
+            .for_each(|(media_type, content)| finish_content(media_type, content));
     }
     let problem = || Content::new(Some(Ref::from_schema_name("Problem")));
     for (status, response) in &mut operation.responses.responses {
-        let RefOr::T(response) = response else { continue };
+        let RefOr::T(response) = response else {
+            continue;
+        };
         if response.content.is_empty() && status.starts_with(['4', '5']) {
-            response.content.insert(problem::CONTENT_TYPE.to_owned(), RefOr::T(problem()));
+            response
+                .content
+                .insert(problem::CONTENT_TYPE.to_owned(), RefOr::T(problem()));
         }
-        response.content.iter_mut().for_each(|(media_type, content)| finish_content(media_type, content));
+        response
+            .content
+            .iter_mut()
+            .for_each(|(media_type, content)| finish_content(media_type, content));
     }
-    let any = ResponseBuilder::new().description("Any other problem").content(problem::CONTENT_TYPE, problem()).build();
-    operation.responses.responses.insert("default".to_owned(), RefOr::T(any));
+    let any = ResponseBuilder::new()
+        .description("Any other problem")
+        .content(problem::CONTENT_TYPE, problem())
+        .build();
+    operation
+        .responses
+        .responses
+        .insert("default".to_owned(), RefOr::T(any));
 }
 
 /// Describes arbitrary bytes as binary, instead of a list of numbers.
 fn finish_content(media_type: &str, content: &mut RefOr<Content>) {
     if matches!(media_type, "application/octet-stream" | "application/x-tar") {
         let binary = SchemaFormat::KnownFormat(KnownFormat::Binary);
-        let bytes = ObjectBuilder::new().schema_type(Type::String).format(Some(binary));
+        let bytes = ObjectBuilder::new()
+            .schema_type(Type::String)
+            .format(Some(binary));
         *content = RefOr::T(Content::new(Some(bytes)));
     }
 }
@@ -237,7 +296,8 @@ impl<T: Serialize> Serialize for OrderedObject<T> {
     }
 }
 
-/// The paths of a description and their operations, in the order of the routes. The console shows the same order.
+/// The paths of a description and their operations, in the order of the routes. The console shows
+/// the same order.
 pub(crate) fn in_order(api: &Value, known: &Operations) -> OrderedObject<OrderedObject<Value>> {
     let fields = |value: &Value| value.as_object().cloned().unwrap_or_default().into_iter();
     let mut paths = Vec::new();
@@ -254,17 +314,25 @@ pub(crate) fn in_order(api: &Value, known: &Operations) -> OrderedObject<Ordered
 
 /// The first server of a path, without the slash at its end.
 pub(crate) fn server_of(item: &Value) -> &str {
-    item["servers"][0]["url"].as_str().unwrap_or(BASE).trim_end_matches('/')
+    item["servers"][0]["url"]
+        .as_str()
+        .unwrap_or(BASE)
+        .trim_end_matches('/')
 }
 
 /// Compares a file of the repository with its generated text. `make openapi` writes the text first.
 pub(crate) fn check_file(name: &str, text: &str) {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(name);
+    let file = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../..")
+        .join(name);
     if std::env::var_os("QUORATE_WRITE_OPENAPI").is_some() {
         std::fs::write(&file, text).expect("a writable file");
     }
     let known = std::fs::read_to_string(&file).expect("a readable file");
-    assert!(known == text, "{name} differs from the code: run \"make openapi\" and review the change");
+    assert!(
+        known == text,
+        "{name} differs from the code: run \"make openapi\" and review the change"
+    );
 }
 
 #[cfg(test)]
@@ -285,7 +353,9 @@ mod tests {
     fn all_operations(document: &mut OpenApi) -> Vec<(String, Operation)> {
         let paths = document.paths.paths.iter_mut();
         paths
-            .flat_map(|(path, item)| operations(item).map(|(_, operation)| (path.clone(), operation.clone())))
+            .flat_map(|(path, item)| {
+                operations(item).map(|(_, operation)| (path.clone(), operation.clone()))
+            })
             .collect()
     }
 
@@ -294,14 +364,20 @@ mod tests {
         let document = document();
         let operations = all_routes().operations;
         let descriptions = [
-            ("openapi/openapi.json", serde_json::to_value(&document).unwrap()),
+            (
+                "openapi/openapi.json",
+                serde_json::to_value(&document).unwrap(),
+            ),
             ("openapi/openapi-3.2.json", streams::with_items(&document)),
         ];
         for (name, description) in descriptions {
             let paths = in_order(&description, &operations);
             let mut rest = description.as_object().unwrap().clone();
             rest.remove("paths");
-            check_file(name, &(serde_json::to_string_pretty(&File { rest, paths }).unwrap() + "\n"));
+            check_file(
+                name,
+                &(serde_json::to_string_pretty(&File { rest, paths }).unwrap() + "\n"),
+            );
         }
     }
 
@@ -310,7 +386,10 @@ mod tests {
         let mut ids = BTreeSet::new();
         for (path, operation) in all_operations(&mut document()) {
             let id = operation.operation_id.unwrap();
-            assert!(ids.insert(id.clone()), "{id} of {path} is the name of another operation");
+            assert!(
+                ids.insert(id.clone()),
+                "{id} of {path} is the name of another operation"
+            );
             assert!(operation.summary.is_some(), "{path}");
         }
         assert!(ids.contains("createLockClaim") && ids.contains("claimLock"));
@@ -319,10 +398,23 @@ mod tests {
     #[test]
     fn every_path_has_the_servers_that_serve_it() {
         let api = serde_json::to_value(document()).unwrap();
-        assert_eq!([&api["servers"][0]["url"], &api["servers"][1]["url"]], [BASE, BASE_OF_NAMESPACE]);
+        assert_eq!(
+            [&api["servers"][0]["url"], &api["servers"][1]["url"]],
+            [BASE, BASE_OF_NAMESPACE]
+        );
         let servers = |path: &str| api["paths"][path]["servers"].clone();
-        assert_eq!(servers("/locks/{name}"), Value::Null, "those of the whole document");
-        for path in ["/kv/{key}", "/watch", "/cluster", "/namespaces", "/stream-tickets"] {
+        assert_eq!(
+            servers("/locks/{name}"),
+            Value::Null,
+            "those of the whole document"
+        );
+        for path in [
+            "/kv/{key}",
+            "/watch",
+            "/cluster",
+            "/namespaces",
+            "/stream-tickets",
+        ] {
             assert_eq!(servers(path), serde_json::json!([{"url": "/v1"}]), "{path}");
         }
         assert_eq!(servers("/problems"), serde_json::json!([{"url": "/"}]));
@@ -334,7 +426,9 @@ mod tests {
             let named: BTreeSet<&str> = path.split(['{', '}']).skip(1).step_by(2).collect();
             let parameters = operation.parameters.unwrap_or_default();
             let described = parameters.iter().filter_map(|parameter| match parameter {
-                RefOr::T(parameter) if parameter.parameter_in == ParameterIn::Path => Some(parameter.name.as_str()),
+                RefOr::T(parameter) if parameter.parameter_in == ParameterIn::Path => {
+                    Some(parameter.name.as_str())
+                }
                 RefOr::T(_) | RefOr::Ref(_) => None,
             });
             assert_eq!(named, described.collect(), "{path}");

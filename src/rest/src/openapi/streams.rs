@@ -1,12 +1,14 @@
 //! Descriptions of event streams: the events of each, and their types.
 //!
-//! OpenAPI 3.1 can describe a stream only as text. 3.2 describes its items, so there is a description in either
-//! version.
+//! OpenAPI 3.1 can describe a stream only as text. 3.2 describes its items, so there is a
+//! description in either version.
 
 use serde_json::{Value, json};
 use utoipa::openapi::path::{Operation, Parameter, ParameterBuilder, ParameterIn};
 use utoipa::openapi::schema::SchemaType;
-use utoipa::openapi::{Content, ObjectBuilder, OpenApi, OpenApiVersion, RefOr, Required, ResponseBuilder, Type};
+use utoipa::openapi::{
+    Content, ObjectBuilder, OpenApi, OpenApiVersion, RefOr, Required, ResponseBuilder, Type,
+};
 
 use crate::events::framing::{EVENT_STREAM, NDJSON};
 use crate::openapi::examples::TypeExamples;
@@ -57,7 +59,14 @@ const EVENTS: [(&str, &[Event]); 9] = [
             ("reset", "CursorReset"),
         ],
     ),
-    ("followGroup", &[("members", "GroupState"), ("progress", "Progress"), ("reset", "CursorReset")]),
+    (
+        "followGroup",
+        &[
+            ("members", "GroupState"),
+            ("progress", "Progress"),
+            ("reset", "CursorReset"),
+        ],
+    ),
     (
         "watchConfig",
         &[
@@ -68,7 +77,10 @@ const EVENTS: [(&str, &[Event]); 9] = [
             ("part", "ConfigChange"),
         ],
     ),
-    ("followFlags", &[("message", "Advice"), ("progress", "Progress")]),
+    (
+        "followFlags",
+        &[("message", "Advice"), ("progress", "Progress")],
+    ),
     (
         "followSession",
         &[
@@ -91,28 +103,47 @@ const ANSWER: &str = "An endless stream of events: server-sent events, or lines 
 const LAST_EVENT_ID: &str = "Last-Event-ID";
 
 /// Events that can end any stream.
-const ENDS: [Event; 3] = [("goaway", "Goaway"), ("auth-expired", "AuthExpired"), ("problem", "Problem")];
+const ENDS: [Event; 3] = [
+    ("goaway", "Goaway"),
+    ("auth-expired", "AuthExpired"),
+    ("problem", "Problem"),
+];
 
 /// The events of an operation; empty if it has no stream.
 pub(crate) fn events_of(operation: &Operation) -> Vec<Event> {
     let id = operation.operation_id.as_deref().unwrap_or_default();
-    let own = EVENTS.iter().find(|(known, _)| *known == id).map(|(_, events)| *events);
+    let own = EVENTS
+        .iter()
+        .find(|(known, _)| *known == id)
+        .map(|(_, events)| *events);
     own.map(|own| [own, &ENDS].concat()).unwrap_or_default()
 }
 
-/// Adds the answer of streams, and the header to resume a stream with a cursor, unless the operation describes them itself.
+/// Adds the answer of streams, and the header to resume a stream with a cursor, unless the
+/// operation describes them itself.
 pub(crate) fn finish(operation: &mut Operation) {
     if events_of(operation).is_empty() {
         return;
     }
     let text = || Content::new(Some(ObjectBuilder::new().schema_type(Type::String)));
-    let answer = ResponseBuilder::new().description(ANSWER).content(EVENT_STREAM, text()).content(NDJSON, text());
-    operation.responses.responses.entry("200".to_owned()).or_insert_with(|| RefOr::T(answer.build()));
+    let answer = ResponseBuilder::new()
+        .description(ANSWER)
+        .content(EVENT_STREAM, text())
+        .content(NDJSON, text());
+    operation
+        .responses
+        .responses
+        .entry("200".to_owned())
+        .or_insert_with(|| RefOr::T(answer.build()));
     let parameters = operation.parameters.get_or_insert_default();
-    let has =
-        |name: &str| parameters.iter().any(|one| matches!(one, RefOr::T(Parameter { name: own, .. }) if own == name));
+    let has = |name: &str| {
+        parameters
+            .iter()
+            .any(|one| matches!(one, RefOr::T(Parameter { name: own, .. }) if own == name))
+    };
     if has("cursor") && !has(LAST_EVENT_ID) {
-        let text = ObjectBuilder::new().schema_type(SchemaType::from_iter([Type::String, Type::Null]));
+        let text =
+            ObjectBuilder::new().schema_type(SchemaType::from_iter([Type::String, Type::Null]));
         let header = ParameterBuilder::new()
             .name(LAST_EVENT_ID)
             .parameter_in(ParameterIn::Header)
@@ -126,10 +157,15 @@ pub(crate) fn finish(operation: &mut Operation) {
 /// A stream of this media type with its first event.
 pub(crate) fn example(media_type: &str, events: &[Event], types: &TypeExamples) -> Option<Value> {
     let (name, data) = events.first()?;
-    let (id, data) = ("cdf818194e3a8c32.18423", types.named(data)?);
+    let id = "cdf818194e3a8c32.18423";
+    let data = types.named(data)?;
     let is_lines = media_type == NDJSON;
     let lines = || format!("{{\"event\":\"{name}\",\"id\":\"{id}\",\"data\":{data}}}\n");
-    let text = if is_lines { lines() } else { format!("id: {id}\nevent: {name}\ndata: {data}\n\n") };
+    let text = if is_lines {
+        lines()
+    } else {
+        format!("id: {id}\nevent: {name}\ndata: {data}\n\n")
+    };
     Some(text.into())
 }
 
@@ -148,10 +184,15 @@ pub(crate) fn with_items(document: &OpenApi) -> Value {
     }
     let mut document = serde_json::to_value(document).expect("a description is JSON");
     for (path, method, events) in events {
-        let Some(answers) = document["paths"][&path][&method]["responses"].as_object_mut() else { continue };
+        let Some(answers) = document["paths"][&path][&method]["responses"].as_object_mut() else {
+            continue;
+        };
         for answer in answers.values_mut() {
             for media_type in [EVENT_STREAM, NDJSON] {
-                if let Some(content) = answer["content"].get_mut(media_type).and_then(Value::as_object_mut) {
+                if let Some(content) = answer["content"]
+                    .get_mut(media_type)
+                    .and_then(Value::as_object_mut)
+                {
                     content.remove("schema");
                     content.insert("itemSchema".to_owned(), item(media_type, &events));
                 }
@@ -172,7 +213,11 @@ fn item(media_type: &str, events: &[Event]) -> Value {
         };
         json!({"properties": {"event": {"const": name}, "data": data}})
     });
-    let any = if media_type == NDJSON { json!({}) } else { json!({"type": "string"}) };
+    let any = if media_type == NDJSON {
+        json!({})
+    } else {
+        json!({"type": "string"})
+    };
     json!({
         "type": "object",
         "required": ["event", "data"],
@@ -192,22 +237,41 @@ mod tests {
         assert_eq!(document["openapi"], "3.2.0");
         let mut streams = 0;
         for (path, item) in document["paths"].as_object().expect("paths") {
-            let answers =
-                item.as_object().expect("operations").values().flat_map(|operation| {
-                    operation["responses"].as_object().into_iter().flat_map(serde_json::Map::values)
+            let answers = item
+                .as_object()
+                .expect("operations")
+                .values()
+                .flat_map(|operation| {
+                    operation["responses"]
+                        .as_object()
+                        .into_iter()
+                        .flat_map(serde_json::Map::values)
                 });
-            for content in answers.flat_map(|answer| [EVENT_STREAM, NDJSON].map(|name| &answer["content"][name])) {
+            for content in answers
+                .flat_map(|answer| [EVENT_STREAM, NDJSON].map(|name| &answer["content"][name]))
+            {
                 if content.is_null() {
                     continue;
                 }
                 streams += 1;
-                assert!(content["schema"].is_null() && content["example"].is_string(), "{path}");
-                for event in content["itemSchema"]["anyOf"].as_array().unwrap_or_else(|| panic!("{path} has no events"))
+                assert!(
+                    content["schema"].is_null() && content["example"].is_string(),
+                    "{path}"
+                );
+                for event in content["itemSchema"]["anyOf"]
+                    .as_array()
+                    .unwrap_or_else(|| panic!("{path} has no events"))
                 {
                     let data = &event["properties"]["data"];
-                    let name = data["$ref"].as_str().or(data["contentSchema"]["$ref"].as_str()).expect("a type");
+                    let name = data["$ref"]
+                        .as_str()
+                        .or(data["contentSchema"]["$ref"].as_str())
+                        .expect("a type");
                     let name = name.rsplit('/').next().expect("a name");
-                    assert!(!document["components"]["schemas"][name].is_null(), "{path}: {name}");
+                    assert!(
+                        !document["components"]["schemas"][name].is_null(),
+                        "{path}: {name}"
+                    );
                 }
             }
         }

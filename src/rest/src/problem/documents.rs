@@ -1,4 +1,5 @@
-//! Documents inside problems: the holder of a lock, violations of a schema, the scope that is missing.
+//! Documents inside problems: the holder of a lock, violations of a schema, the scope that is
+//! missing.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -22,13 +23,15 @@ pub(crate) struct Holder {
     pub(crate) meta: Option<Value>,
     /// Its fencing token: the revision at which it made the claim.
     pub(crate) token: i64,
-    /// Start of its hold. May be absent after a restart of the answering member, and for an etcd client's claim.
+    /// Start of its hold. May be absent after a restart of the answering member, and for an etcd
+    /// client's claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) since: Option<Timestamp>,
     /// Time until its session expires without another keepalive. Not in lists and events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expires_in: Option<Span>,
-    /// Present and true when its session has expired. The lock then has no holder, and stays taken until the session's `lock_delay` is over.
+    /// Present and true when its session has expired. The lock then has no holder, and stays taken
+    /// until the session's `lock_delay` is over.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) session_ended: bool,
     /// Mode in which it holds a read-write lock.

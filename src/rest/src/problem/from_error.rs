@@ -9,12 +9,12 @@ use node::{Error, LINE_KEYS_MAX, Unavailable};
 
 use crate::problem::{Facts, Kind, Problem};
 
-/// Delay before the next try after an election or an overload: a little longer than either usually lasts.
+/// Delay before the next try after an election or an overload: a little longer than either usually
+/// lasts.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Advice to a client that is not authenticated.
-const HOW_TO_AUTHENTICATE: &str =
-    "send `Authorization: Bearer TOKEN`; POST /v3/auth/authenticate gives a token for {\"name\": …, \"password\": …}";
+const HOW_TO_AUTHENTICATE: &str = "send `Authorization: Bearer TOKEN`; POST /v3/auth/authenticate gives a token for {\"name\": …, \"password\": …}";
 
 impl Problem {
     /// The problem of a read that failed.
@@ -47,7 +47,14 @@ impl Problem {
             | Error::VerifyOnly => false,
         };
         let problem = Self::of_error(&error);
-        if outcome_unknown { problem.with(Facts { outcome: Some("unknown"), ..Facts::default() }) } else { problem }
+        if outcome_unknown {
+            problem.with(Facts {
+                outcome: Some("unknown"),
+                ..Facts::default()
+            })
+        } else {
+            problem
+        }
     }
 
     fn of_error(error: &Error) -> Self {
@@ -57,24 +64,41 @@ impl Problem {
                     "lock {} of If-Lock is not held under its token; this attempt wrote nothing",
                     u16::from(*guard) + 1
                 );
-                let facts = Facts { current_token: current.map(Revision::get), ..Facts::default() };
+                let facts = Facts {
+                    current_token: current.map(Revision::get),
+                    ..Facts::default()
+                };
                 Self::new(Kind::FencingTokenStale, detail).with(facts)
             }
             Error::Rejected(Rejection::QuotaExceeded { resource, .. }) => {
-                let detail = format!("{error}; delete some, or ask an administrator for a higher quota");
-                let facts = Facts { violated_policies: Some(vec![resource.name()]), ..Facts::default() };
+                let detail =
+                    format!("{error}; delete some, or ask an administrator for a higher quota");
+                let facts = Facts {
+                    violated_policies: Some(vec![resource.name()]),
+                    ..Facts::default()
+                };
                 Self::new(Kind::QuotaExceeded, detail).with(facts)
             }
             Error::Rejected(rejection) => match kind_of_rejection(*rejection) {
-                Kind::Unauthenticated => Self::new(Kind::Unauthenticated, format!("{error}; {HOW_TO_AUTHENTICATE}")),
-                Kind::TooManyRequests => Self::new(Kind::TooManyRequests, error.to_string()).retry_after(RETRY_DELAY),
+                Kind::Unauthenticated => Self::new(
+                    Kind::Unauthenticated,
+                    format!("{error}; {HOW_TO_AUTHENTICATE}"),
+                ),
+                Kind::TooManyRequests => {
+                    Self::new(Kind::TooManyRequests, error.to_string()).retry_after(RETRY_DELAY)
+                }
                 kind => Self::new(kind, error.to_string()),
             },
-            Error::Invalid(_) | Error::PasswordTooLong | Error::VerifyOnly => Self::invalid(error.to_string()),
+            Error::Invalid(_) | Error::PasswordTooLong | Error::VerifyOnly => {
+                Self::invalid(error.to_string())
+            }
             Error::KeyReused => Self::new(Kind::IdempotencyKeyReused, error.to_string()),
-            Error::LimitReached(_) => Self::new(Kind::TooManyRequests, error.to_string()).retry_after(RETRY_DELAY),
+            Error::LimitReached(_) => {
+                Self::new(Kind::TooManyRequests, error.to_string()).retry_after(RETRY_DELAY)
+            }
             Error::Unavailable(unavailable) => {
-                Self::new(kind_of_unavailable(*unavailable), error.to_string()).retry_after(RETRY_DELAY)
+                Self::new(kind_of_unavailable(*unavailable), error.to_string())
+                    .retry_after(RETRY_DELAY)
             }
             Error::Fault => Self::new(Kind::Internal, error.to_string()),
         }
@@ -143,66 +167,163 @@ mod tests {
     #[test]
     fn every_error_has_its_kind() {
         let table: [(Error, &str, u16, bool); 25] = [
-            (Error::LimitReached("memory"), "too-many-requests", 429, false),
-            (Rejection::PermissionDenied.into(), "permission-denied", 403, false),
+            (
+                Error::LimitReached("memory"),
+                "too-many-requests",
+                429,
+                false,
+            ),
+            (
+                Rejection::PermissionDenied.into(),
+                "permission-denied",
+                403,
+                false,
+            ),
             (Rejection::EmptyKey.into(), "invalid-request", 400, false),
             (Rejection::KeyNotFound.into(), "key-not-found", 404, false),
-            (Rejection::ValueProvided.into(), "invalid-request", 400, false),
-            (Rejection::LeaseProvided.into(), "invalid-request", 400, false),
+            (
+                Rejection::ValueProvided.into(),
+                "invalid-request",
+                400,
+                false,
+            ),
+            (
+                Rejection::LeaseProvided.into(),
+                "invalid-request",
+                400,
+                false,
+            ),
             (Rejection::TooManyOps.into(), "invalid-request", 400, false),
-            (Rejection::DuplicateKey.into(), "invalid-request", 400, false),
-            (Rejection::InvalidSortOption.into(), "invalid-request", 400, false),
-            (Rejection::RequestTooLarge.into(), "value-too-large", 413, false),
-            (Rejection::Compacted.into(), "revision-compacted", 410, false),
-            (Rejection::FutureRevision.into(), "revision-in-future", 400, false),
+            (
+                Rejection::DuplicateKey.into(),
+                "invalid-request",
+                400,
+                false,
+            ),
+            (
+                Rejection::InvalidSortOption.into(),
+                "invalid-request",
+                400,
+                false,
+            ),
+            (
+                Rejection::RequestTooLarge.into(),
+                "value-too-large",
+                413,
+                false,
+            ),
+            (
+                Rejection::Compacted.into(),
+                "revision-compacted",
+                410,
+                false,
+            ),
+            (
+                Rejection::FutureRevision.into(),
+                "revision-in-future",
+                400,
+                false,
+            ),
             (Rejection::NoSpace.into(), "storage-full", 507, false),
             (Rejection::Corrupt.into(), "cluster-corrupt", 500, false),
-            (Rejection::LeaseNotFound.into(), "session-not-found", 404, false),
-            (Rejection::LeaseExists.into(), "session-conflict", 409, false),
-            (Rejection::LeaseTtlTooLarge.into(), "invalid-request", 400, false),
-            (recipes::Invalid::RecordContends.into(), "invalid-request", 400, false),
+            (
+                Rejection::LeaseNotFound.into(),
+                "session-not-found",
+                404,
+                false,
+            ),
+            (
+                Rejection::LeaseExists.into(),
+                "session-conflict",
+                409,
+                false,
+            ),
+            (
+                Rejection::LeaseTtlTooLarge.into(),
+                "invalid-request",
+                400,
+                false,
+            ),
+            (
+                recipes::Invalid::RecordContends.into(),
+                "invalid-request",
+                400,
+                false,
+            ),
             (Unavailable::NoLeader.into(), "no-quorum", 503, false),
-            (Unavailable::LeaderChanged.into(), "leader-changed", 503, true),
+            (
+                Unavailable::LeaderChanged.into(),
+                "leader-changed",
+                503,
+                true,
+            ),
             (Unavailable::Timeout.into(), "deadline-exceeded", 504, true),
-            (Unavailable::TooManyRequests.into(), "too-many-requests", 429, false),
+            (
+                Unavailable::TooManyRequests.into(),
+                "too-many-requests",
+                429,
+                false,
+            ),
             (Unavailable::Stopped.into(), "not-ready", 503, true),
             (Error::KeyReused, "idempotency-key-reused", 422, false),
             (Error::Fault, "internal", 500, true),
         ];
         for (error, slug, status, outcome_unknown) in table {
-            let document = |problem: Problem| problem.into_document("id".to_owned(), Revision::new(7));
+            let document =
+                |problem: Problem| problem.into_document("id".to_owned(), Revision::new(7));
             let of_write = document(Problem::of_write(error.clone()));
             assert_eq!((of_write.code, of_write.status), (slug, status), "{error}");
             assert_eq!(of_write.facts.outcome.is_some(), outcome_unknown, "{error}");
             assert_eq!(of_write.detail, error.to_string());
             assert_eq!(of_write.revision, 7);
-            assert_eq!(document(Problem::of_read(error)).facts.outcome, None, "a read changes nothing");
+            assert_eq!(
+                document(Problem::of_read(error)).facts.outcome,
+                None,
+                "a read changes nothing"
+            );
         }
     }
 
     #[test]
     fn a_long_queue_is_not_a_large_value() {
-        assert_eq!(Problem::of_claims(Rejection::RequestTooLarge.into()).kind(), Kind::QueueFull);
-        assert_eq!(Problem::of_claims(Rejection::PermissionDenied.into()).kind(), Kind::PermissionDenied);
+        assert_eq!(
+            Problem::of_claims(Rejection::RequestTooLarge.into()).kind(),
+            Kind::QueueFull
+        );
+        assert_eq!(
+            Problem::of_claims(Rejection::PermissionDenied.into()).kind(),
+            Kind::PermissionDenied
+        );
     }
 
     #[test]
     fn an_unauthenticated_client_learns_how_to_authenticate() {
-        for rejection in [Rejection::UserNameEmpty, Rejection::InvalidAuthToken, Rejection::AuthOldRevision] {
-            let problem = Problem::of_write(rejection).into_document(String::new(), Revision::FIRST);
+        for rejection in [
+            Rejection::UserNameEmpty,
+            Rejection::InvalidAuthToken,
+            Rejection::AuthOldRevision,
+        ] {
+            let problem =
+                Problem::of_write(rejection).into_document(String::new(), Revision::FIRST);
             assert_eq!((problem.code, problem.status), ("unauthenticated", 401));
             assert_eq!(problem.facts.outcome, None);
-            assert_eq!(problem.detail, format!("{rejection}; {HOW_TO_AUTHENTICATE}"));
+            assert_eq!(
+                problem.detail,
+                format!("{rejection}; {HOW_TO_AUTHENTICATE}")
+            );
         }
     }
 
     #[test]
     fn a_temporary_problem_has_a_delay_for_the_next_try() {
-        let problem = Problem::of_read(Unavailable::NoLeader).into_document(String::new(), Revision::FIRST);
+        let problem =
+            Problem::of_read(Unavailable::NoLeader).into_document(String::new(), Revision::FIRST);
         assert!(problem.retryable);
-        for (kind, is_retryable) in
-            [(Kind::TooManyRequests, false), (Kind::LockHeld, false), (Kind::DraftChanged, true)]
-        {
+        for (kind, is_retryable) in [
+            (Kind::TooManyRequests, false),
+            (Kind::LockHeld, false),
+            (Kind::DraftChanged, true),
+        ] {
             let problem = Problem::new(kind, "").into_document(String::new(), Revision::FIRST);
             assert_eq!(problem.retryable, is_retryable, "{kind:?}");
         }

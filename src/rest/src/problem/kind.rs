@@ -1,8 +1,10 @@
-//! The table of problems: name, HTTP status, title and explanation of each kind. Names are a part of the API and never change.
+//! The table of problems: name, HTTP status, title and explanation of each kind. Names are a part
+//! of the API and never change.
 
 use axum::http::StatusCode;
 
-/// Declares [`Kind`] from a table with one row for each kind: `Variant("name", STATUS, "title"): "explanation";`.
+/// Declares [`Kind`] from a table with one row for each kind:
+/// `Variant("name", STATUS, "title"): "explanation";`.
 macro_rules! problems {
     ($($kind:ident($slug:literal, $status:ident, $title:literal): $text:literal;)+) => {
         /// A kind of problem.
@@ -198,11 +200,13 @@ impl Kind {
         self.row().text
     }
 
-    /// Whether the failure is temporary, so that a client may repeat the request automatically. `has_delay` is true if the answer has a
-    /// `retry_after`.
+    /// Whether the failure is temporary, so that a client may repeat the request automatically.
+    /// `has_delay` is true if the answer has a `retry_after`.
     pub(crate) fn is_retryable(self, has_delay: bool) -> bool {
         match self.status() {
-            StatusCode::REQUEST_TIMEOUT | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT => true,
+            StatusCode::REQUEST_TIMEOUT
+            | StatusCode::SERVICE_UNAVAILABLE
+            | StatusCode::GATEWAY_TIMEOUT => true,
             StatusCode::TOO_MANY_REQUESTS => has_delay,
             _ => self == Self::DraftChanged,
         }
@@ -220,7 +224,13 @@ mod tests {
         let slugs: BTreeSet<&str> = Kind::ALL.into_iter().map(Kind::slug).collect();
         assert_eq!(slugs.len(), Kind::ALL.len());
         for kind in Kind::ALL {
-            assert!(kind.slug().bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-'), "{}", kind.slug());
+            assert!(
+                kind.slug()
+                    .bytes()
+                    .all(|byte| byte.is_ascii_lowercase() || byte == b'-'),
+                "{}",
+                kind.slug()
+            );
             assert_eq!(Kind::of_slug(kind.slug()), Some(kind));
             assert!(kind.status().is_client_error() || kind.status().is_server_error());
         }

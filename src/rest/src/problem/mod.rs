@@ -1,7 +1,9 @@
-//! Problems: every error answer as `application/problem+json` (RFC 9457), of a kind with a name that never changes.
+//! Problems: every error answer as `application/problem+json` (RFC 9457), of a kind with a name
+//! that never changes.
 //!
-//! A handler returns a [`Problem`]. The envelope around all routes serialises it, because only the envelope has the request's id. [`Facts`] has the
-//! fields of single kinds, so that all problems are one type with one schema. `from_error.rs` maps a member's errors to kinds.
+//! A handler returns a [`Problem`]. The envelope around all routes serialises it, because only the
+//! envelope has the request's id. [`Facts`] has the fields of single kinds, so that all problems
+//! are one type with one schema. `from_error.rs` maps a member's errors to kinds.
 
 pub(crate) mod documents;
 pub(crate) mod from_error;
@@ -42,8 +44,8 @@ struct Content {
 /// Fields that only some kinds of problems have.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
 pub(crate) struct Facts {
-    /// `unknown`: a write may have happened, or may still happen. Repeat the same PUT or DELETE, or the POST with the same
-    /// `Idempotency-Key`, to find out. That is safe.
+    /// `unknown`: a write may have happened, or may still happen. Repeat the same PUT or DELETE, or
+    /// the POST with the same `Idempotency-Key`, to find out. That is safe.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outcome: Option<&'static str>,
     /// Holder of the lock.
@@ -64,7 +66,8 @@ pub(crate) struct Facts {
     /// Violations of the schema.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) errors: Option<Vec<Violation>>,
-    /// Names of the quotas that are used up. The draft of the `RateLimit` headers defines the name of this field.
+    /// Names of the quotas that are used up. The draft of the `RateLimit` headers defines the name
+    /// of this field.
     #[serde(rename = "violated-policies", skip_serializing_if = "Option::is_none")]
     pub(crate) violated_policies: Option<Vec<&'static str>>,
     /// The permission that the access token lacks.
@@ -113,13 +116,24 @@ pub(crate) struct ProblemDocument {
 impl Problem {
     /// A problem of `kind`; `detail` describes this occurrence.
     pub(crate) fn new(kind: Kind, detail: impl Into<String>) -> Self {
-        let (detail, facts) = (detail.into(), Facts::default());
-        Self(Box::new(Content { kind, detail, retry_after: None, revision: None, names_cause: false, facts }))
+        let detail = detail.into();
+        let facts = Facts::default();
+        Self(Box::new(Content {
+            kind,
+            detail,
+            retry_after: None,
+            revision: None,
+            names_cause: false,
+            facts,
+        }))
     }
 
     /// A refusal that no further permission would avoid.
     pub(crate) fn denied_because(cause: &str) -> Self {
-        let mut problem = Self::new(Kind::PermissionDenied, format!("{}; {cause}", Rejection::PermissionDenied));
+        let mut problem = Self::new(
+            Kind::PermissionDenied,
+            format!("{}; {cause}", Rejection::PermissionDenied),
+        );
         problem.0.names_cause = true;
         problem
     }
@@ -177,9 +191,17 @@ impl Problem {
         self.0.retry_after
     }
 
-    /// Its document for the answer to request `request_id`. `revision` counts unless the problem has a revision of its own.
+    /// Its document for the answer to request `request_id`. `revision` counts unless the problem
+    /// has a revision of its own.
     pub(crate) fn into_document(self, request_id: String, revision: Revision) -> ProblemDocument {
-        let Content { kind, detail, retry_after, revision: seen_at, facts, .. } = *self.0;
+        let Content {
+            kind,
+            detail,
+            retry_after,
+            revision: seen_at,
+            facts,
+            ..
+        } = *self.0;
         ProblemDocument {
             r#type: kind.type_uri(),
             title: kind.title(),

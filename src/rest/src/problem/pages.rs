@@ -34,8 +34,8 @@ pub(crate) struct ProblemKind {
     pub(crate) title: &'static str,
     /// Its meaning, and advice.
     pub(crate) text: &'static str,
-    /// Whether the failure is temporary, so that a client may repeat the request automatically. With status 429 only if the answer has a
-    /// `retry_after`.
+    /// Whether the failure is temporary, so that a client may repeat the request automatically.
+    /// With status 429 only if the answer has a `retry_after`.
     pub(crate) retryable: bool,
 }
 
@@ -64,8 +64,13 @@ pub(crate) async fn list(State(rest): State<Rest>, headers: HeaderMap) -> Respon
     if accepts(&headers, "text/html") {
         return html(index());
     }
-    let (items, revision) = (Kind::ALL.map(ProblemKind::from).into(), rest.handle.revision());
-    let all: Listing<ProblemKind> = Listing { items, next_page_token: None, revision: revision.get() };
+    let items = Kind::ALL.map(ProblemKind::from).into();
+    let revision = rest.handle.revision();
+    let all: Listing<ProblemKind> = Listing {
+        items,
+        next_page_token: None,
+        revision: revision.get(),
+    };
     reply(StatusCode::OK, revision, [], &all)
 }
 
@@ -88,10 +93,18 @@ pub(crate) async fn show(
 ) -> Result<Response, Problem> {
     let kind = path.iter().next().and_then(|(_, code)| Kind::of_slug(code));
     let kind = kind.ok_or_else(|| {
-        Problem::new(Kind::NotFound, "there is no kind of problem with this name; /problems lists all kinds")
+        Problem::new(
+            Kind::NotFound,
+            "there is no kind of problem with this name; /problems lists all kinds",
+        )
     })?;
     if !accepts(&headers, "text/html") {
-        return Ok(reply(StatusCode::OK, rest.handle.revision(), [], &ProblemKind::from(kind)));
+        return Ok(reply(
+            StatusCode::OK,
+            rest.handle.revision(),
+            [],
+            &ProblemKind::from(kind),
+        ));
     }
     Ok(html(page(kind)))
 }
@@ -100,11 +113,16 @@ fn html(page: String) -> Response {
     (site::headers(site::HTML), [(VARY, "accept")], page).into_response()
 }
 
-/// The page of a kind. Its texts are constants of this crate: their only markup is code between backticks.
+/// The page of a kind. Its texts are constants of this crate: their only markup is code between
+/// backticks.
 fn page(kind: Kind) -> String {
     let mut text = String::new();
     for (at, part) in kind.text().split('`').enumerate() {
-        text += &if at % 2 == 1 { format!("<code>{part}</code>") } else { part.to_owned() };
+        text += &if at % 2 == 1 {
+            format!("<code>{part}</code>")
+        } else {
+            part.to_owned()
+        };
     }
     let retry = match kind.status() {
         StatusCode::TOO_MANY_REQUESTS => "If the answer has a Retry-After",
@@ -119,14 +137,21 @@ fn page(kind: Kind) -> String {
         ("retry", retry),
         ("text", &text),
     ];
-    words.into_iter().fold(PAGE.to_owned(), |page, (name, word)| page.replace(&format!("{{{name}}}"), word))
+    words
+        .into_iter()
+        .fold(PAGE.to_owned(), |page, (name, word)| {
+            page.replace(&format!("{{{name}}}"), word)
+        })
 }
 
 /// All kinds as a page of links.
 fn index() -> String {
     let item = |kind: Kind| {
-        let (code, title) = (kind.slug(), kind.title());
-        format!("<div><dt><code>{code}</code></dt><dd><a href=\"problems/{code}\">{title}</a></dd></div>")
+        let code = kind.slug();
+        let title = kind.title();
+        format!(
+            "<div><dt><code>{code}</code></dt><dd><a href=\"problems/{code}\">{title}</a></dd></div>"
+        )
     };
     INDEX.replace("{items}", &Kind::ALL.map(item).concat())
 }

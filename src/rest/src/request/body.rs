@@ -42,8 +42,12 @@ where
         // Only requests for configurations have large bodies. They carry the pace of their user.
         let pace = request.extensions().get::<Arc<Pace>>().cloned();
         let text = read_json(request, BYTES_MAX).await?;
-        let Some(pace) = pace else { return parse(&text).map(Self) };
-        convert(pace, text.len(), move || parse(&text)).await.map(Self)
+        let Some(pace) = pace else {
+            return parse(&text).map(Self);
+        };
+        convert(pace, text.len(), move || parse(&text))
+            .await
+            .map(Self)
     }
 }
 
@@ -52,7 +56,8 @@ pub(crate) async fn read_json(request: Request, bytes_max: usize) -> Result<Byte
     let is_json = essence(request.headers()) == "application/json";
     let text = read(request.into_body(), bytes_max, Kind::RequestTooLarge).await?;
     if !text.is_empty() && !is_json {
-        let detail = "the request needs Content-Type: application/json (curl: --json instead of -d)";
+        let detail =
+            "the request needs Content-Type: application/json (curl: --json instead of -d)";
         return Err(Problem::new(Kind::UnsupportedMediaType, detail));
     }
     Ok(text)
@@ -60,30 +65,53 @@ pub(crate) async fn read_json(request: Request, bytes_max: usize) -> Result<Byte
 
 /// Reads a body of at most `bytes_max` bytes. A larger one is a problem of kind `too_large`.
 pub(crate) async fn read(body: Body, bytes_max: usize, too_large: Kind) -> Result<Bytes, Problem> {
-    let refusal = || Problem::new(too_large, format!("the body may have at most {bytes_max} bytes"));
+    let refusal = || {
+        Problem::new(
+            too_large,
+            format!("the body may have at most {bytes_max} bytes"),
+        )
+    };
     // The announced length is enough to refuse a body before it arrives.
     if HttpBody::size_hint(&body).lower() > bytes_max as u64 {
         return Err(refusal());
     }
-    match wait_for_clients(Instant::now() + ARRIVAL_DEADLINE, whole_body(body, bytes_max)).await {
+    match wait_for_clients(
+        Instant::now() + ARRIVAL_DEADLINE,
+        whole_body(body, bytes_max),
+    )
+    .await
+    {
         Ok(Ok(whole)) => Ok(whole),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(refusal()),
         Ok(Err(error)) if RequestMemoryExceeded::is_cause_of(&*error) => {
             Err(rate_limit::refusal(&RequestMemoryExceeded.to_string()))
         }
         Ok(Err(error)) if is_late(&*error) => Err(Problem::of_read(Rejection::InvalidAuthToken)),
-        Ok(Err(error)) => Err(Problem::invalid(format!("the body could not be read: {error}"))),
+        Ok(Err(error)) => Err(Problem::invalid(format!(
+            "the body could not be read: {error}"
+        ))),
         Err(_) => {
-            let detail = format!("the body did not arrive within {} seconds", ARRIVAL_DEADLINE.as_secs());
+            let detail = format!(
+                "the body did not arrive within {} seconds",
+                ARRIVAL_DEADLINE.as_secs()
+            );
             Err(Problem::new(Kind::RequestTimeout, detail))
         }
     }
 }
 
-/// Makes a body fail if a part of it arrives after its access token has expired or was withdrawn. The member checks the token when the head of
-/// the request arrives, and the client can send the body much later.
-pub(crate) fn until_expiry(body: Body, has_expired: impl Fn() -> bool + Send + Unpin + 'static) -> Body {
-    if body.is_end_stream() { body } else { Body::new(UntilExpiry { body, has_expired }) }
+/// Makes a body fail if a part of it arrives after its access token has expired or was withdrawn.
+/// The member checks the token when the head of the request arrives, and the client can send the
+/// body much later.
+pub(crate) fn until_expiry(
+    body: Body,
+    has_expired: impl Fn() -> bool + Send + Unpin + 'static,
+) -> Body {
+    if body.is_end_stream() {
+        body
+    } else {
+        Body::new(UntilExpiry { body, has_expired })
+    }
 }
 
 /// Whether [`until_expiry`] has caused the error of a body.
@@ -105,7 +133,11 @@ impl<F: Fn() -> bool + Unpin> HttpBody for UntilExpiry<F> {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-        Poll::Ready(if (self.has_expired)() { Some(Err(axum::Error::new(Rejection::InvalidAuthToken))) } else { frame })
+        Poll::Ready(if (self.has_expired)() {
+            Some(Err(axum::Error::new(Rejection::InvalidAuthToken)))
+        } else {
+            frame
+        })
     }
 
     fn is_end_stream(&self) -> bool {
@@ -119,13 +151,25 @@ impl<F: Fn() -> bool + Unpin> HttpBody for UntilExpiry<F> {
 
 /// Media type of a value. The type of a form does not count, because `curl -d` sends it by default.
 pub(crate) fn media_type(headers: &HeaderMap) -> Option<&HeaderValue> {
-    headers.get(CONTENT_TYPE).filter(|value| !value.as_bytes().starts_with(b"application/x-www-form-urlencoded"))
+    headers.get(CONTENT_TYPE).filter(|value| {
+        !value
+            .as_bytes()
+            .starts_with(b"application/x-www-form-urlencoded")
+    })
 }
 
 /// Media type of a body without its parameters, in lower case; empty without one.
 pub(crate) fn essence(headers: &HeaderMap) -> String {
-    let media_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
+    let media_type = headers
+        .get(CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or_default();
+    media_type
+        .split(';')
+        .next()
+        .unwrap_or_default()
+        .trim()
+        .to_ascii_lowercase()
 }
 
 /// Parses a JSON body.
@@ -135,13 +179,23 @@ pub(crate) fn parse<T: DeserializeOwned + Default>(bytes: &[u8]) -> Result<T, Pr
     }
     // Serde would accept an array of the fields in their order, which is not a part of the API.
     if !bytes.trim_ascii_start().starts_with(b"{") {
-        return Err(Problem::invalid("the body must be a JSON object: {\"name\": value, …}"));
+        return Err(Problem::invalid(
+            "the body must be a JSON object: {\"name\": value, …}",
+        ));
     }
     serde_json::from_slice(bytes).map_err(|error| {
-        let facts = Facts { line: Some(error.line()), column: Some(error.column()), ..Facts::default() };
+        let facts = Facts {
+            line: Some(error.line()),
+            column: Some(error.column()),
+            ..Facts::default()
+        };
         let text = error.to_string();
         // Shells and JavaScript accept names without double quotes.
-        let hint = if text.starts_with("key must be a string") { "; names and strings need double quotes" } else { "" };
+        let hint = if text.starts_with("key must be a string") {
+            "; names and strings need double quotes"
+        } else {
+            ""
+        };
         Problem::invalid(format!("invalid body: {text}{hint}")).with(facts)
     })
 }
@@ -160,25 +214,55 @@ mod tests {
     }
 
     async fn sample(content_type: &str, body: impl Into<Body>) -> Result<u8, Problem> {
-        let request = Request::builder().header(CONTENT_TYPE, content_type).body(body.into()).unwrap();
-        Json::<Sample>::from_request(request, &()).await.map(|Json(sample)| sample.number)
+        let request = Request::builder()
+            .header(CONTENT_TYPE, content_type)
+            .body(body.into())
+            .unwrap();
+        Json::<Sample>::from_request(request, &())
+            .await
+            .map(|Json(sample)| sample.number)
     }
 
     #[tokio::test]
     async fn json_is_read() {
-        assert_eq!(sample("application/json", r#"{"number":7}"#).await.unwrap(), 7);
-        assert_eq!(sample("Application/JSON; charset=utf-8", r#"{"number":7}"#).await.unwrap(), 7);
-        assert_eq!(sample("text/plain", "").await.unwrap(), 0, "no body has no type");
+        assert_eq!(
+            sample("application/json", r#"{"number":7}"#).await.unwrap(),
+            7
+        );
+        assert_eq!(
+            sample("Application/JSON; charset=utf-8", r#"{"number":7}"#)
+                .await
+                .unwrap(),
+            7
+        );
+        assert_eq!(
+            sample("text/plain", "").await.unwrap(),
+            0,
+            "no body has no type"
+        );
     }
 
     #[tokio::test]
     async fn a_body_must_end_before_its_token_does() {
         // The member asks after the data, and after the end of the body.
-        for (valid_checks, expected) in [(0, Err(Kind::Unauthenticated)), (1, Err(Kind::Unauthenticated)), (2, Ok(7))] {
+        for (valid_checks, expected) in [
+            (0, Err(Kind::Unauthenticated)),
+            (1, Err(Kind::Unauthenticated)),
+            (2, Ok(7)),
+        ] {
             let checks = std::cell::Cell::new(0);
-            let body = Body::from_stream(futures::stream::iter([Ok::<_, Rejection>(r#"{"number":7}"#)]));
-            let body = until_expiry(body, move || checks.replace(checks.get() + 1) >= valid_checks);
-            assert_eq!(sample("application/json", body).await.map_err(|problem| problem.kind()), expected);
+            let body = Body::from_stream(futures::stream::iter([Ok::<_, Rejection>(
+                r#"{"number":7}"#,
+            )]));
+            let body = until_expiry(body, move || {
+                checks.replace(checks.get() + 1) >= valid_checks
+            });
+            assert_eq!(
+                sample("application/json", body)
+                    .await
+                    .map_err(|problem| problem.kind()),
+                expected
+            );
         }
     }
 
@@ -186,38 +270,75 @@ mod tests {
     async fn each_invalid_body_has_its_kind_of_problem() {
         let kind = |problem: Problem| problem.kind();
         assert_eq!(
-            sample("application/x-www-form-urlencoded", "{}").await.map_err(kind),
+            sample("application/x-www-form-urlencoded", "{}")
+                .await
+                .map_err(kind),
             Err(Kind::UnsupportedMediaType)
         );
         let large = format!("{{\"number\":{}1}}", " ".repeat(JSON_BYTES_MAX));
-        assert_eq!(sample("application/json", large).await.map_err(kind), Err(Kind::RequestTooLarge));
-        for body in ["{", "[]", "null", "{\"number\":\"7\"}", "{\"number\":256}", "{\"nubmer\":7}", "{} x", "\u{0}"] {
-            assert_eq!(sample("application/json", body).await.map_err(kind), Err(Kind::InvalidRequest), "{body}");
+        assert_eq!(
+            sample("application/json", large).await.map_err(kind),
+            Err(Kind::RequestTooLarge)
+        );
+        for body in [
+            "{",
+            "[]",
+            "null",
+            "{\"number\":\"7\"}",
+            "{\"number\":256}",
+            "{\"nubmer\":7}",
+            "{} x",
+            "\u{0}",
+        ] {
+            assert_eq!(
+                sample("application/json", body).await.map_err(kind),
+                Err(Kind::InvalidRequest),
+                "{body}"
+            );
         }
         let deep = "[".repeat(10_000);
-        assert_eq!(sample("application/json", deep).await.map_err(kind), Err(Kind::InvalidRequest));
+        assert_eq!(
+            sample("application/json", deep).await.map_err(kind),
+            Err(Kind::InvalidRequest)
+        );
     }
 
     #[tokio::test]
     async fn almost_json_gets_a_hint() {
-        for (body, hint) in [("5", "a JSON object"), ("{'number':7}", "double quotes"), ("{number:7}", "double quotes")]
-        {
+        for (body, hint) in [
+            ("5", "a JSON object"),
+            ("{'number':7}", "double quotes"),
+            ("{number:7}", "double quotes"),
+        ] {
             let problem = sample("application/json", body).await.unwrap_err();
-            assert!(problem.detail().contains(hint), "{body}: {}", problem.detail());
+            assert!(
+                problem.detail().contains(hint),
+                "{body}: {}",
+                problem.detail()
+            );
         }
     }
 
     #[tokio::test]
     async fn a_problem_has_the_line_and_column_of_the_error() {
-        let problem = sample("application/json", "{\n  \"number\": x}").await.unwrap_err();
+        let problem = sample("application/json", "{\n  \"number\": x}")
+            .await
+            .unwrap_err();
         let document = problem.into_document(String::new(), model::Revision::FIRST);
-        assert_eq!((document.facts.line, document.facts.column), (Some(2), Some(13)));
+        assert_eq!(
+            (document.facts.line, document.facts.column),
+            (Some(2), Some(13))
+        );
     }
 
     #[tokio::test]
     async fn a_body_without_a_known_length_is_bounded_as_well() {
-        let chunks = futures::stream::repeat_with(|| Ok::<_, std::io::Error>(Bytes::from_static(&[b' '; 1024])));
-        let problem = read(Body::from_stream(chunks), 4096, Kind::ValueTooLarge).await.unwrap_err();
+        let chunks = futures::stream::repeat_with(|| {
+            Ok::<_, std::io::Error>(Bytes::from_static(&[b' '; 1024]))
+        });
+        let problem = read(Body::from_stream(chunks), 4096, Kind::ValueTooLarge)
+            .await
+            .unwrap_err();
         assert_eq!(problem.kind(), Kind::ValueTooLarge);
     }
 

@@ -9,7 +9,8 @@ use crate::request::query::Query;
 use crate::request::resource::Resource;
 use crate::state::Rest;
 
-/// A call of an operation without query parameters: its caller, and the part of its path that names the target. Refuses all parameters.
+/// A call of an operation without query parameters: its caller, and the part of its path that names
+/// the target. Refuses all parameters.
 pub(crate) struct Call<T = Resource>(pub(crate) Caller, pub(crate) T);
 
 impl<T: FromRequestParts<Rest, Rejection = Problem> + Send> FromRequestParts<Rest> for Call<T> {

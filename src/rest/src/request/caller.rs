@@ -17,8 +17,8 @@ use crate::problem::Problem;
 use crate::request::path::Params;
 use crate::state::Rest;
 
-/// Identity of the caller, and the time at which it expires, if it does. While authentication is off, the identity is empty. While it is on, a
-/// request without an identity fails.
+/// Identity of the caller, and the time at which it expires, if it does. While authentication is
+/// off, the identity is empty. While it is on, a request without an identity fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Caller(pub(crate) Identity, Option<Instant>);
 
@@ -42,19 +42,25 @@ impl Deref for Caller {
     }
 }
 
-/// Identifies the caller, and the time at which the identity expires. While authentication is off, the identity is empty.
+/// Identifies the caller, and the time at which the identity expires. While authentication is off,
+/// the identity is empty.
 ///
 /// # Errors
 ///
 /// [`Rejection::UserNameEmpty`], [`Rejection::InvalidAuthToken`]: authentication is on, and the request has no valid token.
-pub(crate) async fn identify(parts: &Parts, rest: &Rest) -> Result<(Identity, Option<Instant>), Rejection> {
+pub(crate) async fn identify(
+    parts: &Parts,
+    rest: &Rest,
+) -> Result<(Identity, Option<Instant>), Rejection> {
     if !rest.handle.auth().is_enabled() {
         return Ok((Identity::default(), None));
     }
     if let Some(token_grant) = parts.extensions.get::<Arc<TokenGrant>>() {
         return Ok((token_grant.identity.clone(), Some(token_grant.expires_at)));
     }
-    let identity = Credentials::of_http(&parts.headers, &parts.extensions).identify(&rest.handle).await?;
+    let identity = Credentials::of_http(&parts.headers, &parts.extensions)
+        .identify(&rest.handle)
+        .await?;
     if identity == Identity::default() && rest.handle.auth().is_enabled() {
         return Err(Rejection::UserNameEmpty);
     }
@@ -62,7 +68,8 @@ pub(crate) async fn identify(parts: &Parts, rest: &Rest) -> Result<(Identity, Op
     Ok((identity, None))
 }
 
-/// The [tenant](Identity::tenant) of the caller for a layer; empty if it has none. The request keeps the caller, so that its handler need not identify it again.
+/// The [tenant](Identity::tenant) of the caller for a layer; empty if it has none. The request
+/// keeps the caller, so that its handler need not identify it again.
 pub(crate) async fn identify_early(parts: &mut Parts, rest: &Rest) -> String {
     match identify(parts, rest).await {
         Ok((identity, expires_at)) if !identity.user.is_empty() => {
@@ -75,16 +82,28 @@ pub(crate) async fn identify_early(parts: &mut Parts, rest: &Rest) -> String {
 }
 
 /// Callers of the operation that a request is for. A dry run is open to readers.
-pub(crate) fn callers_of(rest: &Rest, method: &Method, uri: &Uri, route: &MatchedPath) -> Option<Callers> {
+pub(crate) fn callers_of(
+    rest: &Rest,
+    method: &Method,
+    uri: &Uri,
+    route: &MatchedPath,
+) -> Option<Callers> {
     let callers = rest.operations.callers(method, route.as_str())?;
-    let is_dry = uri.query().is_some_and(|query| query.split('&').any(|parameter| parameter == "dry_run=true"));
+    let is_dry = uri.query().is_some_and(|query| {
+        query
+            .split('&')
+            .any(|parameter| parameter == "dry_run=true")
+    });
     Some(if is_dry { Callers::Readers } else { callers })
 }
 
-/// Refuses a caller that may change nothing of the resource or the configuration in the path. The state machine checks only the keys that a command
-/// touches. So without this check, every caller could send a request that changes nothing.
+/// Refuses a caller that may change nothing of the resource or the configuration in the path. The
+/// state machine checks only the keys that a command touches. So without this check, every caller
+/// could send a request that changes nothing.
 async fn permit_change(parts: &mut Parts, rest: &Rest, identity: &Identity) -> Result<(), Problem> {
-    let Some(route) = parts.extensions.get::<MatchedPath>().cloned() else { return Ok(()) };
+    let Some(route) = parts.extensions.get::<MatchedPath>().cloned() else {
+        return Ok(());
+    };
     let [is_config, is_resource] = ["/{app}", "/{name}"].map(|part| route.as_str().contains(part));
     if parts.method.is_safe() || !(is_config || is_resource) || !rest.handle.auth().is_enabled() {
         return Ok(());
@@ -95,15 +114,26 @@ async fn permit_change(parts: &mut Parts, rest: &Rest, identity: &Identity) -> R
         Some(Callers::Writers) => Right::Write,
         Some(Callers::Participants | Callers::Owners) => Right::TakePart,
         Some(Callers::Publishers) => Right::Publish,
-        Some(Callers::Everybody | Callers::Users | Callers::Readers | Callers::Admins) | None => return Ok(()),
+        Some(Callers::Everybody | Callers::Users | Callers::Readers | Callers::Admins) | None => {
+            return Ok(());
+        }
     };
     let params = Params::of(parts, rest).await?;
-    let keys =
-        if is_config { vec![KeyRange::prefix(set_of(&params)?.prefix())] } else { params.resource()?.all_keys() };
+    let keys = if is_config {
+        vec![KeyRange::prefix(set_of(&params)?.prefix())]
+    } else {
+        params.resource()?.all_keys()
+    };
     let auth = rest.handle.auth();
-    let permit =
-        || keys.iter().map(|keys| auth.permit_some(identity, right, keys)).reduce(Result::or).unwrap_or(Ok(()));
-    auth.with_catch_up(identity, permit).await.map_err(Problem::of_read)
+    let permit = || {
+        keys.iter()
+            .map(|keys| auth.permit_some(identity, right, keys))
+            .reduce(Result::or)
+            .unwrap_or(Ok(()))
+    };
+    auth.with_catch_up(identity, permit)
+        .await
+        .map_err(Problem::of_read)
 }
 
 impl FromRequestParts<Rest> for Caller {
@@ -118,7 +148,9 @@ impl FromRequestParts<Rest> for Caller {
         if !rate_limit::is_never_refused(&parts.method, parts.uri.path())
             && !rest.user_rates.has_one_more(&identity.client())
         {
-            return Err(rate_limit::refusal("too many requests of this user in a second"));
+            return Err(rate_limit::refusal(
+                "too many requests of this user in a second",
+            ));
         }
         permit_change(parts, rest, &identity).await?;
         Ok(Self(identity, expires_at))

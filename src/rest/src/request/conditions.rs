@@ -1,7 +1,8 @@
 //! Conditional requests (`If-Match`, `If-None-Match`) and content negotiation (`Accept`).
 //!
-//! Entity tags of this API are numbers in quotes: the `mod_revision` of a key, or the fencing token of a claim. The state machine checks the
-//! condition of a write together with the write, so no other write can come between.
+//! Entity tags of this API are numbers in quotes: the `mod_revision` of a key, or the fencing token
+//! of a claim. The state machine checks the condition of a write together with the write, so no
+//! other write can come between.
 
 use axum::http::header::{ACCEPT, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
@@ -38,7 +39,9 @@ impl Tags {
                     return Ok(Some(Self::Any));
                 }
                 if tags.len() == TAGS_MAX {
-                    return Err(Problem::invalid(format!("{name} may hold at most {TAGS_MAX} tags")));
+                    return Err(Problem::invalid(format!(
+                        "{name} may hold at most {TAGS_MAX} tags"
+                    )));
                 }
                 tags.push(revision(tag).ok_or_else(refusal)?);
             }
@@ -47,11 +50,14 @@ impl Tags {
     }
 
     /// The same for a header that may have only one tag.
-    pub(crate) fn parse_one(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Self>, Problem> {
+    pub(crate) fn parse_one(
+        headers: &HeaderMap,
+        name: &HeaderName,
+    ) -> Result<Option<Self>, Problem> {
         match Self::parse(headers, name)? {
-            Some(Self::Listed(tags)) if tags.len() > 1 => {
-                Err(Problem::invalid(format!("{name} may have only one tag here")))
-            }
+            Some(Self::Listed(tags)) if tags.len() > 1 => Err(Problem::invalid(format!(
+                "{name} may have only one tag here"
+            ))),
             tags => Ok(tags),
         }
     }
@@ -60,10 +66,13 @@ impl Tags {
     pub(crate) fn required(headers: &HeaderMap, meaning: &str) -> Result<Revision, Problem> {
         match Self::parse_one(headers, &IF_MATCH)? {
             Some(Self::Listed(tags)) => Ok(tags[0]),
-            Some(Self::Any) => {
-                Err(Problem::invalid(format!("If-Match must be {meaning}, in quotes; \"*\" is not allowed here")))
-            }
-            None => Err(Problem::new(Kind::PreconditionRequired, format!("If-Match must be {meaning}, in quotes"))),
+            Some(Self::Any) => Err(Problem::invalid(format!(
+                "If-Match must be {meaning}, in quotes; \"*\" is not allowed here"
+            ))),
+            None => Err(Problem::new(
+                Kind::PreconditionRequired,
+                format!("If-Match must be {meaning}, in quotes"),
+            )),
         }
     }
 
@@ -78,9 +87,15 @@ impl Tags {
 
 /// Parses a number in quotes. A proxy may have marked the tag as weak.
 fn revision(tag: &str) -> Option<Revision> {
-    let digits = tag.strip_prefix("W/").unwrap_or(tag).strip_prefix('"')?.strip_suffix('"')?;
+    let digits = tag
+        .strip_prefix("W/")
+        .unwrap_or(tag)
+        .strip_prefix('"')?
+        .strip_suffix('"')?;
     let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-    is_number.then(|| digits.parse().ok().map(Revision::new)).flatten()
+    is_number
+        .then(|| digits.parse().ok().map(Revision::new))
+        .flatten()
 }
 
 /// The tag of a revision.
@@ -90,9 +105,14 @@ pub(crate) fn etag(revision: Revision) -> HeaderValue {
 
 /// Whether the client asks for `media_type` by name. Wildcards do not count.
 pub(crate) fn accepts(headers: &HeaderMap, media_type: &str) -> bool {
-    let ranges =
-        headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
-    ranges.filter_map(|range| range.split(';').next()).any(|essence| essence.trim().eq_ignore_ascii_case(media_type))
+    let ranges = headers
+        .get_all(ACCEPT)
+        .iter()
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|value| value.split(','));
+    ranges
+        .filter_map(|range| range.split(';').next())
+        .any(|essence| essence.trim().eq_ignore_ascii_case(media_type))
 }
 
 /// Conditions of `If-Match` and `If-None-Match` for an item of the configuration.
@@ -108,14 +128,20 @@ pub(crate) fn expectations(headers: &HeaderMap) -> Result<Vec<Expect>, Problem> 
     Ok(matching.into_iter().chain(differing).collect())
 }
 
-/// The problem of conditions that exclude the last write of `subject`, at `current`. Zero: there is none. The state machine answered at `revision`.
+/// The problem of conditions that exclude the last write of `subject`, at `current`. Zero: there is
+/// none. The state machine answered at `revision`.
 pub(crate) fn conflict(subject: &str, current: Revision, revision: Revision) -> Problem {
     let detail = match current {
         Revision::ZERO => format!("{subject} does not exist"),
         current => format!("{subject} was last written at revision {current}"),
     };
-    let facts = Facts { current_revision: Some(current.get()), ..Facts::default() };
-    Problem::new(Kind::VersionConflict, detail).seen_at(revision).with(facts)
+    let facts = Facts {
+        current_revision: Some(current.get()),
+        ..Facts::default()
+    };
+    Problem::new(Kind::VersionConflict, detail)
+        .seen_at(revision)
+        .with(facts)
 }
 
 #[cfg(test)]
@@ -123,11 +149,19 @@ mod tests {
     use super::*;
 
     fn tags(value: &'static str) -> Result<Option<Tags>, Problem> {
-        Tags::parse(&HeaderMap::from_iter([(IF_MATCH, HeaderValue::from_static(value))]), &IF_MATCH)
+        Tags::parse(
+            &HeaderMap::from_iter([(IF_MATCH, HeaderValue::from_static(value))]),
+            &IF_MATCH,
+        )
     }
 
     fn listed(revisions: &[i64]) -> Option<Tags> {
-        Some(Tags::Listed(revisions.iter().map(|revision| Revision::new(*revision)).collect()))
+        Some(Tags::Listed(
+            revisions
+                .iter()
+                .map(|revision| Revision::new(*revision))
+                .collect(),
+        ))
     }
 
     #[test]
@@ -136,7 +170,16 @@ mod tests {
         assert_eq!(tags("\"1\", W/\"2\"").unwrap(), listed(&[1, 2]));
         assert_eq!(tags("*").unwrap(), Some(Tags::Any));
         assert_eq!(Tags::parse(&HeaderMap::new(), &IF_MATCH).unwrap(), None);
-        for value in ["18423", "\"\"", "\"abc\"", "\"1", "\"-1\"", "", "\"1\",", "\"9223372036854775808\""] {
+        for value in [
+            "18423",
+            "\"\"",
+            "\"abc\"",
+            "\"1",
+            "\"-1\"",
+            "",
+            "\"1\",",
+            "\"9223372036854775808\"",
+        ] {
             assert!(tags(value).is_err(), "{value}");
         }
     }
@@ -149,8 +192,12 @@ mod tests {
 
     #[test]
     fn a_media_type_is_accepted_by_name() {
-        let accept = |value: &'static str| HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(value))]);
-        assert!(accepts(&accept("text/html, Text/Event-Stream;q=0.5"), "text/event-stream"));
+        let accept =
+            |value: &'static str| HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(value))]);
+        assert!(accepts(
+            &accept("text/html, Text/Event-Stream;q=0.5"),
+            "text/event-stream"
+        ));
         assert!(!accepts(&accept("*/*"), "text/event-stream"));
         assert!(!accepts(&HeaderMap::new(), "text/event-stream"));
     }

@@ -1,4 +1,5 @@
-//! Durations. Requests have a number with a unit (`10s`, `250ms`, `5m`, `1h`) or a number of seconds. Answers always have seconds (`6.666s`).
+//! Durations. Requests have a number with a unit (`10s`, `250ms`, `5m`, `1h`) or a number of
+//! seconds. Answers always have seconds (`6.666s`).
 //!
 //! Each field has its own bounds: see [`Span::within`].
 
@@ -22,8 +23,13 @@ impl utoipa::PartialSchema for Span {
     fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
         use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
         let seconds_too = SchemaType::from_iter([Type::String, Type::Number]);
-        let duration = ObjectBuilder::new().schema_type(seconds_too).minimum(Some(0.0));
-        duration.pattern(Some("^[0-9]+([.][0-9]+)?(ms|s|m|h)?$")).examples(["10s", "0.25s", "5m"]).into()
+        let duration = ObjectBuilder::new()
+            .schema_type(seconds_too)
+            .minimum(Some(0.0));
+        duration
+            .pattern(Some("^[0-9]+([.][0-9]+)?(ms|s|m|h)?$"))
+            .examples(["10s", "0.25s", "5m"])
+            .into()
     }
 }
 
@@ -31,8 +37,7 @@ impl utoipa::PartialSchema for Span {
 impl utoipa::ToSchema for Span {}
 
 /// The error for a text that is not a duration.
-const MALFORMED: &str =
-    "a duration is a number with one of the units ms, s, m, h, such as \"10s\" or \"250ms\", or a number of seconds";
+const MALFORMED: &str = "a duration is a number with one of the units ms, s, m, h, such as \"10s\" or \"250ms\", or a number of seconds";
 
 struct SpanVisitor;
 
@@ -71,7 +76,8 @@ impl Serialize for Span {
 /// Decimal seconds, the form of answers.
 impl fmt::Display for Span {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (seconds, micros) = (self.0.as_secs(), self.0.subsec_micros());
+        let seconds = self.0.as_secs();
+        let micros = self.0.subsec_micros();
         if micros == 0 {
             return write!(f, "{seconds}s");
         }
@@ -82,7 +88,10 @@ impl fmt::Display for Span {
 
 impl From<Duration> for Span {
     fn from(duration: Duration) -> Self {
-        Self(Duration::new(duration.as_secs(), duration.subsec_millis() * 1_000_000))
+        Self(Duration::new(
+            duration.as_secs(),
+            duration.subsec_millis() * 1_000_000,
+        ))
     }
 }
 
@@ -97,7 +106,10 @@ impl Span {
         if text.len() > TEXT_BYTES_MAX {
             return Err(MALFORMED);
         }
-        let end = text.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'.').count();
+        let end = text
+            .bytes()
+            .take_while(|byte| byte.is_ascii_digit() || *byte == b'.')
+            .count();
         let (number, unit) = text.split_at(end);
         let micros_in_unit: u64 = match unit {
             "ms" => 1000,
@@ -114,12 +126,20 @@ impl Span {
         // Six digits are enough: further digits are below a millisecond for every unit.
         let digits: u64 = format!("{fraction:0<6.6}").parse().map_err(|_| MALFORMED)?;
         let part = digits * (micros_in_unit / 1000) / 1000;
-        let micros = whole.checked_mul(micros_in_unit).and_then(|whole| whole.checked_add(part)).ok_or(MALFORMED)?;
+        let micros = whole
+            .checked_mul(micros_in_unit)
+            .and_then(|whole| whole.checked_add(part))
+            .ok_or(MALFORMED)?;
         Ok(Self(Duration::from_millis(micros / 1000)))
     }
 
     /// The duration, if it is within the bounds of `field`.
-    pub(crate) fn within(self, field: &str, least: Duration, most: Duration) -> Result<Duration, Problem> {
+    pub(crate) fn within(
+        self,
+        field: &str,
+        least: Duration,
+        most: Duration,
+    ) -> Result<Duration, Problem> {
         if (least..=most).contains(&self.0) {
             return Ok(self.0);
         }
@@ -147,7 +167,11 @@ mod tests {
             ("1.5m", 90_000),
             ("0.0009s", 0),
         ] {
-            assert_eq!(Span::parse(text), Ok(Span(Duration::from_millis(millis))), "{text}");
+            assert_eq!(
+                Span::parse(text),
+                Ok(Span(Duration::from_millis(millis))),
+                "{text}"
+            );
         }
     }
 
@@ -156,8 +180,8 @@ mod tests {
         let huge = format!("{}h", u64::MAX);
         let long = "1".repeat(1000) + "s";
         for text in [
-            "", "s", "10 s", " 10s", "10s ", "-1s", "+1s", ".5s", "1.s", "1.2.3s", "1m30s", "10S", "1d", "٣s", &huge,
-            &long,
+            "", "s", "10 s", " 10s", "10s ", "-1s", "+1s", ".5s", "1.s", "1.2.3s", "1m30s", "10S",
+            "1d", "٣s", &huge, &long,
         ] {
             assert_eq!(Span::parse(text), Err(MALFORMED), "{text:?}");
         }
@@ -165,9 +189,20 @@ mod tests {
 
     #[test]
     fn json_has_texts_and_numbers_of_seconds() {
-        let read = |document: &str| serde_json::from_str::<Span>(document).map_err(|error| error.to_string());
-        for (document, millis) in [("\"10s\"", 10_000), ("10", 10_000), ("0.25", 250), ("\"30\"", 30_000)] {
-            assert_eq!(read(document), Ok(Span(Duration::from_millis(millis))), "{document}");
+        let read = |document: &str| {
+            serde_json::from_str::<Span>(document).map_err(|error| error.to_string())
+        };
+        for (document, millis) in [
+            ("\"10s\"", 10_000),
+            ("10", 10_000),
+            ("0.25", 250),
+            ("\"30\"", 30_000),
+        ] {
+            assert_eq!(
+                read(document),
+                Ok(Span(Duration::from_millis(millis))),
+                "{document}"
+            );
         }
         for document in ["-1", "true", "null", "1e300"] {
             assert!(read(document).is_err(), "{document}");
@@ -176,20 +211,38 @@ mod tests {
 
     #[test]
     fn answers_have_decimal_seconds() {
-        for (millis, text) in [(90_000, "90s"), (6666, "6.666s"), (250, "0.25s"), (0, "0s"), (3_600_000, "3600s")] {
+        for (millis, text) in [
+            (90_000, "90s"),
+            (6666, "6.666s"),
+            (250, "0.25s"),
+            (0, "0s"),
+            (3_600_000, "3600s"),
+        ] {
             assert_eq!(Span(Duration::from_millis(millis)).to_string(), text);
         }
         let short = Duration::from_nanos(1_000_700_999);
-        assert_eq!((Span::from(short).to_string(), Span::exact(short).to_string()), ("1s".into(), "1.0007s".into()));
+        assert_eq!(
+            (
+                Span::from(short).to_string(),
+                Span::exact(short).to_string()
+            ),
+            ("1s".into(), "1.0007s".into())
+        );
     }
 
     #[test]
     fn bounds_are_included_and_named() {
-        let (least, most) = (Duration::from_millis(500), Duration::from_secs(60));
+        let least = Duration::from_millis(500);
+        let most = Duration::from_secs(60);
         let within = |text: &str| Span::parse(text).unwrap().within("wait", least, most);
         assert_eq!(within("500ms").unwrap(), least);
         assert_eq!(within("1m").unwrap(), most);
-        assert!(within("61s").unwrap_err().detail().contains("wait must be between 0.5s and 60s"));
+        assert!(
+            within("61s")
+                .unwrap_err()
+                .detail()
+                .contains("wait must be between 0.5s and 60s")
+        );
         assert!(within("499ms").is_err());
     }
 }

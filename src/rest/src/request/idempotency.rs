@@ -1,11 +1,13 @@
-//! `Idempotency-Key`: a client without an answer repeats its request, and the request takes effect only once.
+//! `Idempotency-Key`: a client without an answer repeats its request, and the request takes effect
+//! only once.
 //!
 //! ```text
 //! Idempotency-Key: "8e03978e-40d5-43e8-bc93-6894a57f9324"          a string (RFC 9651), or the same without its quotes
 //! ```
 //!
-//! A handler supports the header by taking [`Idempotent`]. Writes through the handle in [`Idempotent`] happen once, and a repetition at any member gets the first
-//! answer. PUT and DELETE need no key, because they are idempotent.
+//! A handler supports the header by taking [`Idempotent`]. Writes through the handle in
+//! [`Idempotent`] happen once, and a repetition at any member gets the first answer. PUT and DELETE
+//! need no key, because they are idempotent.
 
 use axum::body::Body;
 use axum::extract::{FromRequest, FromRequestParts, OriginalUri, Request};
@@ -27,7 +29,8 @@ pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempote
 /// Longest key in bytes.
 const NAME_BYTES_MAX: usize = 255;
 
-/// State and body for a handler whose request may be repeated. The handle in the state also checks the locks of `If-Lock`.
+/// State and body for a handler whose request may be repeated. The handle in the state also checks
+/// the locks of `If-Lock`.
 pub(crate) struct Idempotent<B>(pub(crate) Rest, pub(crate) B);
 
 impl<B> FromRequest<Rest> for Idempotent<B>
@@ -48,7 +51,10 @@ where
         // The handler itself may allow less.
         let bytes_max = LARGE_JSON_BYTES_MAX.max(rest.handle.config().request_bytes_max);
         let body = body::read(body, bytes_max, Kind::RequestTooLarge).await?;
-        let uri = parts.extensions.get::<OriginalUri>().map_or(&parts.uri, |original| &original.0);
+        let uri = parts
+            .extensions
+            .get::<OriginalUri>()
+            .map_or(&parts.uri, |original| &original.0);
         let fingerprint = fingerprint(&parts.method, uri, &body);
         let request = RequestKey::new(namespace.answers(), name, fingerprint);
         let rest = rest.for_request(request);
@@ -60,23 +66,37 @@ where
 impl Rest {
     /// The same with writes that belong to one request, which may be repeated.
     fn for_request(&self, request: RequestKey) -> Self {
-        Self { handle: self.handle.for_request(request), ..self.clone() }
+        Self {
+            handle: self.handle.for_request(request),
+            ..self.clone()
+        }
     }
 
     /// The same for step `at` of such a request. Without an idempotency key this changes nothing.
     pub(crate) fn for_part(&self, at: usize) -> Self {
-        self.handle.request().map_or_else(|| self.clone(), |request| self.for_request(request.part(at)))
+        self.handle.request().map_or_else(
+            || self.clone(),
+            |request| self.for_request(request.part(at)),
+        )
     }
 }
 
 /// The key in the header, if there is one.
 fn name(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let mut values = headers.get_all(&IDEMPOTENCY_KEY).iter();
-    let Some(value) = values.next() else { return Ok(None) };
+    let Some(value) = values.next() else {
+        return Ok(None);
+    };
     let text = value.to_str().unwrap_or_default().trim();
-    let name = text.strip_prefix('"').map_or(Some(text), |quoted| quoted.strip_suffix('"')).unwrap_or_default();
+    let name = text
+        .strip_prefix('"')
+        .map_or(Some(text), |quoted| quoted.strip_suffix('"'))
+        .unwrap_or_default();
     let is_plain = |byte: u8| matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\';
-    if values.next().is_some() || !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_plain) {
+    if values.next().is_some()
+        || !(1..=NAME_BYTES_MAX).contains(&name.len())
+        || !name.bytes().all(is_plain)
+    {
         return Err(Problem::invalid(format!(
             "Idempotency-Key must be one string of 1 to {NAME_BYTES_MAX} printable characters, preferably a UUID"
         )));
@@ -84,10 +104,15 @@ fn name(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     Ok(Some(name.to_owned()))
 }
 
-/// Hash of method, path, query and body. The host does not count, because a repetition may go to another member.
+/// Hash of method, path, query and body. The host does not count, because a repetition may go to
+/// another member.
 fn fingerprint(method: &Method, uri: &Uri, body: &[u8]) -> [u8; 16] {
     let path = uri.path_and_query().map_or("", PathAndQuery::as_str);
-    let hash = Sha256::new().chain_update(method.as_str()).chain_update([0]).chain_update(path).chain_update([0]);
+    let hash = Sha256::new()
+        .chain_update(method.as_str())
+        .chain_update([0])
+        .chain_update(path)
+        .chain_update([0]);
     let mut fingerprint = [0; 16];
     fingerprint.copy_from_slice(&hash.chain_update(body).finalize()[..16]);
     fingerprint
@@ -98,8 +123,9 @@ fn fingerprint(method: &Method, uri: &Uri, body: &[u8]) -> [u8; 16] {
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "only the description of the API needs it")]
 pub(crate) struct IdempotencyKey {
-    /// Name of the request, preferably a UUID. For 24 hours, a repetition at any member changes nothing and gets the first answer. For a claim
-    /// with a new session, it gets the current state of the claim
+    /// Name of the request, preferably a UUID. For 24 hours, a repetition at any member changes
+    /// nothing and gets the first answer. For a claim with a new session, it gets the current state
+    /// of the claim
     #[param(rename = "Idempotency-Key", required = false)]
     idempotency_key: String,
 }
@@ -111,7 +137,9 @@ mod tests {
     use super::*;
 
     fn named(values: &[&'static str]) -> Result<Option<String>, Kind> {
-        let headers = values.iter().map(|value| (IDEMPOTENCY_KEY, HeaderValue::from_static(value)));
+        let headers = values
+            .iter()
+            .map(|value| (IDEMPOTENCY_KEY, HeaderValue::from_static(value)));
         name(&headers.collect()).map_err(|problem| problem.kind())
     }
 
@@ -120,18 +148,37 @@ mod tests {
         assert_eq!(named(&[]), Ok(None));
         assert_eq!(named(&["8e03978e"]), Ok(Some("8e03978e".to_owned())));
         assert_eq!(named(&["\"8e03 978e\""]), Ok(Some("8e03 978e".to_owned())));
-        for wrong in [&[""][..], &["\"\""], &["\""], &["\"a"], &["a\"b"], &["a\\b"], &["a", "a"], &["a\tb"]] {
+        for wrong in [
+            &[""][..],
+            &["\"\""],
+            &["\""],
+            &["\"a"],
+            &["a\"b"],
+            &["a\\b"],
+            &["a", "a"],
+            &["a\tb"],
+        ] {
             assert_eq!(named(wrong), Err(Kind::InvalidRequest), "{wrong:?}");
         }
     }
 
     #[test]
     fn method_path_query_and_body_make_the_fingerprint() {
-        let of = |method, uri, body: &str| fingerprint(&method, &Uri::from_static(uri), body.as_bytes());
+        let of =
+            |method, uri, body: &str| fingerprint(&method, &Uri::from_static(uri), body.as_bytes());
         let one = of(Method::POST, "/a?c=d", "b");
         assert_eq!(one, of(Method::POST, "/a?c=d", "b"));
-        assert_eq!(one, of(Method::POST, "http://n2:2379/a?c=d", "b"), "over HTTP/2, at another member");
-        for (uri, body) in [("/a?c=d", "c"), ("/a?c=db", ""), ("/a", "b"), ("/b?c=d", "b")] {
+        assert_eq!(
+            one,
+            of(Method::POST, "http://n2:2379/a?c=d", "b"),
+            "over HTTP/2, at another member"
+        );
+        for (uri, body) in [
+            ("/a?c=d", "c"),
+            ("/a?c=db", ""),
+            ("/a", "b"),
+            ("/b?c=d", "b"),
+        ] {
             assert_ne!(one, of(Method::POST, uri, body), "{uri} {body}");
         }
         assert_ne!(one, of(Method::PATCH, "/a?c=d", "b"));

@@ -1,7 +1,7 @@
 //! Pages of lists: the limit of entries, and the token of the next page.
 //!
-//! All pages of a list have the store revision of the first page, so a scan is a snapshot. The token contains this revision, the name of the list
-//! and the last entry. It is opaque to clients.
+//! All pages of a list have the store revision of the first page, so a scan is a snapshot. The
+//! token contains this revision, the name of the list and the last entry. It is opaque to clients.
 //!
 //! ```text
 //! token = base64url( format:u8(=1) revision:i64 prefix_length:u32 prefix after )      integers are big-endian
@@ -29,7 +29,8 @@ const LIMIT_MAX: i64 = 1000;
 /// Memory of the entries in bytes at which a page, an event or a nested list is full.
 const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// The memory that the entries of a page need so far. Clients decide how large an entry is, so their number alone is no bound.
+/// The memory that the entries of a page need so far. Clients decide how large an entry is, so
+/// their number alone is no bound.
 #[derive(Debug, Default)]
 pub(crate) struct PageSize(usize);
 
@@ -58,7 +59,8 @@ pub(crate) struct PageToken {
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "it is only described")]
 pub(crate) struct PageParams {
-    /// Maximum number of entries of the page: 1 to 1000, 100 by default. A page may have fewer, even if more follow
+    /// Maximum number of entries of the page: 1 to 1000, 100 by default. A page may have fewer,
+    /// even if more follow
     limit: Option<i64>,
     /// `next_page_token` of the previous page
     page_token: Option<String>,
@@ -82,24 +84,36 @@ impl Page {
     pub(crate) fn of(query: &mut Query, prefix: &Bytes) -> Result<Self, Problem> {
         let limit = query.positive("limit")?.unwrap_or(LIMIT_DEFAULT);
         if limit > LIMIT_MAX {
-            return Err(Problem::invalid(format!("limit must be between 1 and {LIMIT_MAX}")));
+            return Err(Problem::invalid(format!(
+                "limit must be between 1 and {LIMIT_MAX}"
+            )));
         }
-        let Some(token) = query.text("page_token")? else { return Ok(Self { limit, from: None }) };
+        let Some(token) = query.text("page_token")? else {
+            return Ok(Self { limit, from: None });
+        };
         let place = PageToken::parse(&token).filter(|place| place.prefix == *prefix);
         let refusal = || Problem::invalid("page_token does not belong to this list");
-        Ok(Self { limit, from: Some(place.ok_or_else(refusal)?) })
+        Ok(Self {
+            limit,
+            from: Some(place.ok_or_else(refusal)?),
+        })
     }
 
     /// The revision to read; zero means the latest.
     pub(crate) fn revision(&self) -> Revision {
-        self.from.as_ref().map_or(Revision::ZERO, |place| place.revision)
+        self.from
+            .as_ref()
+            .map_or(Revision::ZERO, |place| place.revision)
     }
 
     /// The problem of a failed read. Compaction can make the next page unavailable.
     pub(crate) fn problem(&self, error: impl Into<node::Error>) -> Problem {
         let problem = Problem::of_read(error);
         if self.from.is_some() && problem.kind() == Kind::RevisionCompacted {
-            return Problem::new(Kind::PageExpired, "the revision of the list's first page was compacted; start again");
+            return Problem::new(
+                Kind::PageExpired,
+                "the revision of the list's first page was compacted; start again",
+            );
         }
         problem
     }
@@ -117,7 +131,11 @@ impl PageToken {
             return None;
         }
         let prefix = bytes.split_to(prefix_length);
-        Some(Self { revision: Revision::new(revision), prefix, after: bytes })
+        Some(Self {
+            revision: Revision::new(revision),
+            prefix,
+            after: bytes,
+        })
     }
 
     /// The token of the page that begins here.
@@ -125,7 +143,9 @@ impl PageToken {
         let mut bytes = Vec::with_capacity(13 + self.prefix.len() + self.after.len());
         bytes.put_u8(FORMAT);
         bytes.put_i64(self.revision.get());
-        bytes.put_u32(u32::try_from(self.prefix.len()).expect("a prefix that came in a request is short"));
+        bytes.put_u32(
+            u32::try_from(self.prefix.len()).expect("a prefix that came in a request is short"),
+        );
         bytes.put_slice(&self.prefix);
         bytes.put_slice(&self.after);
         URL_SAFE_NO_PAD.encode(bytes)
@@ -137,18 +157,31 @@ mod tests {
     use super::*;
 
     fn place() -> PageToken {
-        PageToken { revision: Revision::new(18_423), prefix: "/a/".into(), after: Bytes::from_static(b"/a/\xffz") }
+        PageToken {
+            revision: Revision::new(18_423),
+            prefix: "/a/".into(),
+            after: Bytes::from_static(b"/a/\xffz"),
+        }
     }
 
     fn page(query: &str, prefix: &'static str) -> Result<Page, Problem> {
-        Page::of(&mut Query::parse(query).unwrap(), &Bytes::from_static(prefix.as_bytes()))
+        Page::of(
+            &mut Query::parse(query).unwrap(),
+            &Bytes::from_static(prefix.as_bytes()),
+        )
     }
 
     #[test]
     fn a_token_contains_its_place() {
         let token = place().encode();
         let page = page(&format!("page_token={token}&limit=7"), "/a/").unwrap();
-        assert_eq!(page, Page { limit: 7, from: Some(place()) });
+        assert_eq!(
+            page,
+            Page {
+                limit: 7,
+                from: Some(place())
+            }
+        );
     }
 
     #[test]
@@ -162,19 +195,44 @@ mod tests {
     #[test]
     fn foreign_and_broken_tokens_are_refused() {
         let token = place().encode();
-        assert!(page(&format!("page_token={token}"), "/b/").is_err(), "of another list");
-        for broken in [&token[1..], &token[..6], "", "AAAA", "!", "AQAAAAAAAAAAAAAAAA"] {
-            assert!(page(&format!("page_token={broken}"), "/a/").is_err(), "{broken}");
+        assert!(
+            page(&format!("page_token={token}"), "/b/").is_err(),
+            "of another list"
+        );
+        for broken in [
+            &token[1..],
+            &token[..6],
+            "",
+            "AAAA",
+            "!",
+            "AQAAAAAAAAAAAAAAAA",
+        ] {
+            assert!(
+                page(&format!("page_token={broken}"), "/a/").is_err(),
+                "{broken}"
+            );
         }
         let mut bytes = URL_SAFE_NO_PAD.decode(&token).unwrap();
         bytes[9..13].copy_from_slice(&u32::MAX.to_be_bytes());
-        assert!(page(&format!("page_token={}", URL_SAFE_NO_PAD.encode(bytes)), "/a/").is_err());
+        assert!(
+            page(
+                &format!("page_token={}", URL_SAFE_NO_PAD.encode(bytes)),
+                "/a/"
+            )
+            .is_err()
+        );
     }
 
     #[test]
     fn only_later_pages_expire() {
-        let first = Page { limit: 1, from: None };
-        let later = Page { limit: 1, from: Some(place()) };
+        let first = Page {
+            limit: 1,
+            from: None,
+        };
+        let later = Page {
+            limit: 1,
+            from: Some(place()),
+        };
         let compacted = || node::Error::from(model::Rejection::Compacted);
         assert_eq!(first.problem(compacted()).kind(), Kind::RevisionCompacted);
         assert_eq!(later.problem(compacted()).kind(), Kind::PageExpired);

@@ -1,4 +1,5 @@
-//! Typed parts of paths, checked before a handler runs. A path with a namespace and its short form have the same handler.
+//! Typed parts of paths, checked before a handler runs. A path with a namespace and its short form
+//! have the same handler.
 
 use std::sync::Arc;
 
@@ -26,7 +27,8 @@ pub(crate) struct SessionPath {
     pub(crate) session: SessionId,
 }
 
-/// `…/{kind}/{name}/{members}/{session}`, for every kind of resource. [`Resource`] is `…/{kind}/{name}`.
+/// `…/{kind}/{name}/{members}/{session}`, for every kind of resource. [`Resource`] is
+/// `…/{kind}/{name}`.
 pub(crate) struct MemberPath {
     pub(crate) resource: Resource,
     pub(crate) session: SessionId,
@@ -57,17 +59,27 @@ impl Params {
         let params = RawPathParams::from_request_parts(parts, state).await;
         let params = params.map_err(|_| Problem::invalid("the path is not UTF-8"))?;
         let token_grant = parts.extensions.get::<Arc<TokenGrant>>();
-        let home = token_grant.map(|token_grant| token_grant.home.clone()).unwrap_or_default();
-        let kind_of =
-            |route: &MatchedPath| ResourceKind::of_folder(route.as_str().split_once("/{name}")?.0.rsplit('/').next()?);
+        let home = token_grant
+            .map(|token_grant| token_grant.home.clone())
+            .unwrap_or_default();
+        let kind_of = |route: &MatchedPath| {
+            ResourceKind::of_folder(route.as_str().split_once("/{name}")?.0.rsplit('/').next()?)
+        };
         let kind = parts.extensions.get::<MatchedPath>().and_then(kind_of);
-        let parts = params.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let parts = params
+            .iter()
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect();
         Ok(Self { parts, home, kind })
     }
 
-    /// The part that the route calls `name`; empty if the route has no such part. Names are never empty.
+    /// The part that the route calls `name`; empty if the route has no such part. Names are never
+    /// empty.
     pub(crate) fn part(&self, name: &str) -> &str {
-        self.parts.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
+        self.parts
+            .iter()
+            .find(|(known, _)| known == name)
+            .map_or("", |(_, value)| value)
     }
 
     /// The namespace of the path.
@@ -80,7 +92,9 @@ impl Params {
 
     /// The resource of the path.
     pub(crate) fn resource(&self) -> Result<Resource, Problem> {
-        let kind = self.kind.expect("a route with a name has a kind of resource");
+        let kind = self
+            .kind
+            .expect("a route with a name has a kind of resource");
         Resource::new(self.namespace()?, kind, self.part("name"))
     }
 
@@ -109,7 +123,9 @@ impl<S: Send + Sync> FromRequestParts<S> for TenantPath {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let namespace = Namespace::parse(Params::of(parts, state).await?.part("namespace"))?;
         if namespace.is_verbatim() {
-            return Err(Problem::invalid("namespace \"-\" is the whole store; --quota-backend-bytes is its quota"));
+            return Err(Problem::invalid(
+                "namespace \"-\" is the whole store; --quota-backend-bytes is its quota",
+            ));
         }
         Ok(Self(namespace))
     }
@@ -120,7 +136,10 @@ impl<S: Send + Sync> FromRequestParts<S> for SessionPath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let params = Params::of(parts, state).await?;
-        Ok(Self { namespace: params.namespace()?, session: SessionId::parse(params.part("id"))? })
+        Ok(Self {
+            namespace: params.namespace()?,
+            session: SessionId::parse(params.part("id"))?,
+        })
     }
 }
 
@@ -137,7 +156,10 @@ impl<S: Send + Sync> FromRequestParts<S> for MemberPath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let params = Params::of(parts, state).await?;
-        Ok(Self { resource: params.resource()?, session: params.session()? })
+        Ok(Self {
+            resource: params.resource()?,
+            session: params.session()?,
+        })
     }
 }
 
@@ -146,18 +168,32 @@ impl<S: Send + Sync> FromRequestParts<S> for LoanPath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let params = Params::of(parts, state).await?;
-        let loan = params.part("claim").rsplit_once('.').filter(|(message, _)| !message.is_empty());
-        let (message, token) =
-            loan.ok_or_else(|| Problem::invalid("a loan is a message id and a token with a dot between them"))?;
-        let (message, token) = (message.to_owned(), parse_token(token)?);
-        Ok(Self { resource: params.resource()?, message, token })
+        let loan = params
+            .part("claim")
+            .rsplit_once('.')
+            .filter(|(message, _)| !message.is_empty());
+        let (message, token) = loan.ok_or_else(|| {
+            Problem::invalid("a loan is a message id and a token with a dot between them")
+        })?;
+        let message = message.to_owned();
+        let token = parse_token(token)?;
+        Ok(Self {
+            resource: params.resource()?,
+            message,
+            token,
+        })
     }
 }
 
 fn parse_token(text: &str) -> Result<Revision, Problem> {
     let is_number = text.bytes().all(|byte| byte.is_ascii_digit());
-    let token = is_number.then(|| text.parse().ok()).flatten().filter(|token| *token > 0);
-    token.map(Revision::new).ok_or_else(|| Problem::invalid("a fencing token is a whole number above 0"))
+    let token = is_number
+        .then(|| text.parse().ok())
+        .flatten()
+        .filter(|token| *token > 0);
+    token
+        .map(Revision::new)
+        .ok_or_else(|| Problem::invalid("a fencing token is a whole number above 0"))
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for KeyPath {
@@ -170,13 +206,17 @@ impl<S: Send + Sync> FromRequestParts<S> for KeyPath {
     }
 }
 
-/// Checks the bounds of a key, so that an invalid key is refused before anything is proposed or read.
+/// Checks the bounds of a key, so that an invalid key is refused before anything is proposed or
+/// read.
 fn check_key(key: Bytes) -> Result<Bytes, Problem> {
     if key.is_empty() {
         return Err(Problem::invalid("the key is empty"));
     }
     if key.len() > KEY_BYTES_MAX {
-        return Err(Problem::new(Kind::ValueTooLarge, format!("a key has at most {KEY_BYTES_MAX} bytes")));
+        return Err(Problem::new(
+            Kind::ValueTooLarge,
+            format!("a key has at most {KEY_BYTES_MAX} bytes"),
+        ));
     }
     Ok(key)
 }

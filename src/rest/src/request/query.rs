@@ -1,5 +1,5 @@
-//! Query parameters. An unknown or repeated parameter is an error, because a mistyped filter would otherwise have no effect: see
-//! [`Query::finish`].
+//! Query parameters. An unknown or repeated parameter is an error, because a mistyped filter would
+//! otherwise have no effect: see [`Query::finish`].
 //!
 //! Values are bytes, because keys are.
 
@@ -28,10 +28,14 @@ impl Query {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = String::from_utf8_lossy(&decode(name)).into_owned();
             if pairs.len() == PARAMETERS_MAX {
-                return Err(Problem::invalid(format!("a request has at most {PARAMETERS_MAX} parameters")));
+                return Err(Problem::invalid(format!(
+                    "a request has at most {PARAMETERS_MAX} parameters"
+                )));
             }
             if pairs.iter().any(|(known, _)| *known == name) {
-                return Err(Problem::invalid(format!("parameter {name:?} is given twice")));
+                return Err(Problem::invalid(format!(
+                    "parameter {name:?} is given twice"
+                )));
             }
             pairs.push((name, decode(value)));
         }
@@ -52,15 +56,23 @@ impl Query {
 
     /// Takes the value of `name` as text, if it is present.
     pub(crate) fn text(&mut self, name: &str) -> Result<Option<String>, Problem> {
-        let value = self.bytes(name).map(|value| String::from_utf8(value.into()));
-        value.transpose().map_err(|_| Problem::invalid(format!("parameter {name:?} is not UTF-8")))
+        let value = self
+            .bytes(name)
+            .map(|value| String::from_utf8(value.into()));
+        value
+            .transpose()
+            .map_err(|_| Problem::invalid(format!("parameter {name:?} is not UTF-8")))
     }
 
     /// Takes the value of `name` as a number of at least 1, if it is present.
     pub(crate) fn positive(&mut self, name: &str) -> Result<Option<i64>, Problem> {
-        let Some(text) = self.text(name)? else { return Ok(None) };
+        let Some(text) = self.text(name)? else {
+            return Ok(None);
+        };
         let number = text.parse().ok().filter(|number| *number > 0);
-        number.map(Some).ok_or_else(|| Problem::invalid(format!("parameter {name:?} must be a whole number above 0")))
+        number.map(Some).ok_or_else(|| {
+            Problem::invalid(format!("parameter {name:?} must be a whole number above 0"))
+        })
     }
 
     /// Takes the value of `name` as a duration, if it is present.
@@ -70,12 +82,24 @@ impl Query {
     }
 
     /// Takes the value of `name` as one of `choices`, if it is present.
-    pub(crate) fn choice<T: Copy>(&mut self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, Problem> {
-        let Some(text) = self.text(name)? else { return Ok(None) };
-        let chosen = choices.iter().find(|(word, _)| *word == text).map(|(_, choice)| *choice);
+    pub(crate) fn choice<T: Copy>(
+        &mut self,
+        name: &str,
+        choices: &[(&str, T)],
+    ) -> Result<Option<T>, Problem> {
+        let Some(text) = self.text(name)? else {
+            return Ok(None);
+        };
+        let chosen = choices
+            .iter()
+            .find(|(word, _)| *word == text)
+            .map(|(_, choice)| *choice);
         chosen.map(Some).ok_or_else(|| {
             let words: Vec<&str> = choices.iter().map(|(word, _)| *word).collect();
-            Problem::invalid(format!("parameter {name:?} must be one of: {}", words.join(", ")))
+            Problem::invalid(format!(
+                "parameter {name:?} must be one of: {}",
+                words.join(", ")
+            ))
         })
     }
 
@@ -83,14 +107,18 @@ impl Query {
     pub(crate) fn finish(self) -> Result<(), Problem> {
         match self.pairs.into_iter().next() {
             None => Ok(()),
-            Some((name, _)) => Err(Problem::invalid(format!("there is no parameter {name:?} here"))),
+            Some((name, _)) => Err(Problem::invalid(format!(
+                "there is no parameter {name:?} here"
+            ))),
         }
     }
 }
 
 /// Decodes a part in the format of forms, in which a plus is a blank.
 fn decode(text: &str) -> Bytes {
-    percent_decode(text.replace('+', " ").as_bytes()).collect::<Vec<u8>>().into()
+    percent_decode(text.replace('+', " ").as_bytes())
+        .collect::<Vec<u8>>()
+        .into()
 }
 
 impl<S: Sync> FromRequestParts<S> for Query {
@@ -118,13 +146,33 @@ mod tests {
 
     #[test]
     fn invalid_parameters_are_refused() {
-        assert!(Query::parse("a=1&%61=2").unwrap_err().detail().contains("twice"));
-        assert!(Query::parse("a=1").unwrap().finish().unwrap_err().detail().contains("\"a\""));
+        assert!(
+            Query::parse("a=1&%61=2")
+                .unwrap_err()
+                .detail()
+                .contains("twice")
+        );
+        assert!(
+            Query::parse("a=1")
+                .unwrap()
+                .finish()
+                .unwrap_err()
+                .detail()
+                .contains("\"a\"")
+        );
         assert!(Query::parse("a=%ff").unwrap().text("a").is_err());
         for limit in ["0", "-1", "ten", "", "1.5", "9223372036854775808"] {
-            assert!(Query::parse(&format!("limit={limit}")).unwrap().positive("limit").is_err(), "{limit}");
+            assert!(
+                Query::parse(&format!("limit={limit}"))
+                    .unwrap()
+                    .positive("limit")
+                    .is_err(),
+                "{limit}"
+            );
         }
-        let many: String = (0..=PARAMETERS_MAX).map(|number| format!("p{number}=&")).collect();
+        let many: String = (0..=PARAMETERS_MAX)
+            .map(|number| format!("p{number}=&"))
+            .collect();
         assert!(Query::parse(&many).is_err());
     }
 
@@ -134,6 +182,11 @@ mod tests {
         let choose = |text: &str| Query::parse(text).unwrap().choice("consistency", &choices);
         assert_eq!(choose("consistency=stale").unwrap(), Some(1));
         assert_eq!(choose("").unwrap(), None);
-        assert!(choose("consistency=Stale").unwrap_err().detail().contains("stale, linearizable"));
+        assert!(
+            choose("consistency=Stale")
+                .unwrap_err()
+                .detail()
+                .contains("stale, linearizable")
+        );
     }
 }

@@ -5,7 +5,8 @@ use model::KeyRange;
 
 /// The keys with `prefix` after `last`, which can be any key: clients can forge page tokens.
 pub(crate) fn after(prefix: &Bytes, last: &[u8]) -> KeyRange {
-    KeyRange::prefix(prefix.clone()).rest_from(Bytes::from([last, &[0]].concat()).max(prefix.clone()))
+    KeyRange::prefix(prefix.clone())
+        .rest_from(Bytes::from([last, &[0]].concat()).max(prefix.clone()))
 }
 
 #[cfg(test)]
@@ -16,9 +17,15 @@ mod tests {
     fn the_range_excludes_the_last_key_and_keys_without_the_prefix() {
         let range = after(&Bytes::from_static(b"a/"), b"a/5");
         assert!(
-            range.contains(b"a/5\0") && range.contains(b"a/6") && !range.contains(b"a/5") && !range.contains(b"a0")
+            range.contains(b"a/5\0")
+                && range.contains(b"a/6")
+                && !range.contains(b"a/5")
+                && !range.contains(b"a0")
         );
-        assert_eq!(after(&Bytes::from_static(b"a/b/"), b"a/"), KeyRange::prefix(Bytes::from_static(b"a/b/")));
+        assert_eq!(
+            after(&Bytes::from_static(b"a/b/"), b"a/"),
+            KeyRange::prefix(Bytes::from_static(b"a/b/"))
+        );
         let all = after(&Bytes::new(), b"\xff");
         assert!(all.contains(b"\xff\0") && !all.contains(b"\xff"));
         let high = after(&Bytes::from_static(b"\xff"), b"\xffa");

@@ -11,10 +11,15 @@ use crate::middleware::envelope::REVISION;
 /// Answers 200 with a JSON document.
 pub(crate) fn json_response(document: &impl Serialize) -> Response {
     let body = serde_json::to_vec(document).expect("the keys of all documents are strings");
-    ([(CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response()
+    (
+        [(CONTENT_TYPE, HeaderValue::from_static("application/json"))],
+        body,
+    )
+        .into_response()
 }
 
-/// Answers with a document as of `revision`. The values of `headers` are numbers and escaped paths, so they are always valid.
+/// Answers with a document as of `revision`. The values of `headers` are numbers and escaped paths,
+/// so they are always valid.
 pub(crate) fn reply<const N: usize>(
     status: StatusCode,
     revision: Revision,
@@ -23,7 +28,10 @@ pub(crate) fn reply<const N: usize>(
 ) -> Response {
     let mut map = HeaderMap::new();
     for (name, value) in headers {
-        map.insert(name, HeaderValue::try_from(value).expect("digits and escaped paths are header values"));
+        map.insert(
+            name,
+            HeaderValue::try_from(value).expect("digits and escaped paths are header values"),
+        );
     }
     map.insert(REVISION, revision.get().into());
     map.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -33,13 +41,20 @@ pub(crate) fn reply<const N: usize>(
 
 /// An answer without a document, at `revision`.
 pub(crate) fn no_content(revision: Revision) -> Response {
-    (StatusCode::NO_CONTENT, [(REVISION, HeaderValue::from(revision.get()))]).into_response()
+    (
+        StatusCode::NO_CONTENT,
+        [(REVISION, HeaderValue::from(revision.get()))],
+    )
+        .into_response()
 }
 
 /// Answers 304: the client's copy is up to date at `revision`.
 pub(crate) fn not_modified(revision: Revision, tag: String) -> Response {
     let mut map = HeaderMap::new();
-    map.insert(ETAG, HeaderValue::try_from(tag).expect("digits in quotes are a header value"));
+    map.insert(
+        ETAG,
+        HeaderValue::try_from(tag).expect("digits in quotes are a header value"),
+    );
     map.insert(REVISION, revision.get().into());
     map.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     map.insert(VARY, HeaderValue::from_static("accept"));

@@ -12,15 +12,22 @@ pub(crate) struct RequestIds {
 }
 
 impl RequestIds {
-    /// Chooses the random number of this process. Its 32 bits make a collision with another process unlikely.
+    /// Chooses the random number of this process. Its 32 bits make a collision with another process
+    /// unlikely.
     pub(crate) fn new() -> Self {
         let random = RandomState::new().hash_one(std::process::id());
         let start = u32::try_from(random >> 32).expect("half of it");
-        Self { start, next: AtomicU64::new(1) }
+        Self {
+            start,
+            next: AtomicU64::new(1),
+        }
     }
 
     pub(crate) fn next(&self) -> RequestId {
-        RequestId { start: self.start, number: self.next.fetch_add(1, Ordering::Relaxed) }
+        RequestId {
+            start: self.start,
+            number: self.next.fetch_add(1, Ordering::Relaxed),
+        }
     }
 }
 
@@ -45,8 +52,11 @@ mod tests {
 
     #[test]
     fn request_ids_differ() {
-        let (one, other) = (RequestIds::new(), RequestIds::new());
-        let ids: BTreeSet<String> = (0..100).flat_map(|_| [one.next().to_string(), other.next().to_string()]).collect();
+        let one = RequestIds::new();
+        let other = RequestIds::new();
+        let ids: BTreeSet<String> = (0..100)
+            .flat_map(|_| [one.next().to_string(), other.next().to_string()])
+            .collect();
         assert_eq!(ids.len(), 200);
     }
 }

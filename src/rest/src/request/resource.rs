@@ -17,7 +17,8 @@
 //! metadata           /<namespace>/_meta/<folder>/<name>/…
 //! ```
 //!
-//! In namespace `-` a name is an etcd prefix: the part of the key before `/<session>`, `/{read,write,shared}` or `/claims`.
+//! In namespace `-` a name is an etcd prefix: the part of the key before `/<session>`,
+//! `/{read,write,shared}` or `/claims`.
 
 use bytes::Bytes;
 use model::KeyRange;
@@ -56,14 +57,24 @@ pub(crate) struct Named {
 
 impl Resource {
     /// The resource `name` of a kind in a namespace.
-    pub(crate) fn new(namespace: Namespace, kind: ResourceKind, name: &str) -> Result<Self, Problem> {
+    pub(crate) fn new(
+        namespace: Namespace,
+        kind: ResourceKind,
+        name: &str,
+    ) -> Result<Self, Problem> {
         check_name(name)?;
         if namespace.is_verbatim() && !kind.may_be_verbatim() {
-            return Err(Problem::invalid(format!("there are no {} in namespace \"-\"", kind.folder())));
+            return Err(Problem::invalid(format!(
+                "there are no {} in namespace \"-\"",
+                kind.folder()
+            )));
         }
-        let is_reserved = |prefix: &[u8]| lists_keys(prefix) || prefix.starts_with(&namespace.keys());
+        let is_reserved =
+            |prefix: &[u8]| lists_keys(prefix) || prefix.starts_with(&namespace.keys());
         if namespace.is_verbatim() && is_reserved(format!("{name}/").as_bytes()) {
-            return Err(Problem::invalid("Quorate stores its own lock data below this prefix: choose another name"));
+            return Err(Problem::invalid(
+                "Quorate stores its own lock data below this prefix: choose another name",
+            ));
         }
         if name.starts_with('/') && !namespace.is_verbatim() {
             let mut detail = "a name does not begin with \"/\"".to_owned();
@@ -73,7 +84,11 @@ impl Resource {
             }
             return Err(Problem::invalid(detail));
         }
-        Ok(Self { namespace, kind, name: name.to_owned() })
+        Ok(Self {
+            namespace,
+            kind,
+            name: name.to_owned(),
+        })
     }
 
     /// The name for etcd clients.
@@ -81,10 +96,16 @@ impl Resource {
         if self.namespace.is_verbatim() {
             return self.name.clone();
         }
-        format!("/{}/{}/{}", self.namespace.as_str(), self.kind.folder(), escape(&self.name))
+        format!(
+            "/{}/{}/{}",
+            self.namespace.as_str(),
+            self.kind.folder(),
+            escape(&self.name)
+        )
     }
 
-    /// Prefix of its keys. A lock set has no keys of its own: its prefix is that of the records of its claims.
+    /// Prefix of its keys. A lock set has no keys of its own: its prefix is that of the records of
+    /// its claims.
     pub(crate) fn prefix(&self) -> Bytes {
         match self.kind {
             ResourceKind::Semaphores => (self.etcd_name() + "/claims/").into(),
@@ -99,13 +120,26 @@ impl Resource {
     }
 
     fn meta_key(&self) -> String {
-        format!("/{}/_meta/{}/{}", self.namespace.as_str(), self.kind.folder(), escape(&self.name))
+        format!(
+            "/{}/_meta/{}/{}",
+            self.namespace.as_str(),
+            self.kind.folder(),
+            escape(&self.name)
+        )
     }
 
     /// All keys of the resource and of its metadata.
     pub(crate) fn all_keys(&self) -> Vec<KeyRange> {
-        let keys_of = |name: String| [KeyRange::prefix(format!("{name}/").into()), KeyRange::Single(name.into())];
-        [self.etcd_name(), self.meta_key()].into_iter().flat_map(keys_of).collect()
+        let keys_of = |name: String| {
+            [
+                KeyRange::prefix(format!("{name}/").into()),
+                KeyRange::Single(name.into()),
+            ]
+        };
+        [self.etcd_name(), self.meta_key()]
+            .into_iter()
+            .flat_map(keys_of)
+            .collect()
     }
 
     /// Key of its record: the limit of a semaphore, or the last round of a double barrier.
@@ -113,12 +147,19 @@ impl Resource {
         self.meta_key().into()
     }
 
-    /// The form that the member's functions for claims take: for locks of every kind, and for elections.
+    /// The form that the member's functions for claims take: for locks of every kind, and for
+    /// elections.
     pub(crate) fn claimable(&self) -> Claimable {
         let prefix = self.prefix();
         match self.kind {
-            ResourceKind::RwLocks => Claimable::ReadWrite { prefix, records: self.meta() },
-            ResourceKind::Semaphores => Claimable::Semaphore { prefix, limit: self.record() },
+            ResourceKind::RwLocks => Claimable::ReadWrite {
+                prefix,
+                records: self.meta(),
+            },
+            ResourceKind::Semaphores => Claimable::Semaphore {
+                prefix,
+                limit: self.record(),
+            },
             ResourceKind::LockSets => Claimable::Set { records: prefix },
             ResourceKind::PriorityElections => Claimable::Ranked { prefix },
             _ => Claimable::Mutex { prefix },
@@ -127,16 +168,26 @@ impl Resource {
 
     /// Its path.
     pub(crate) fn url(&self) -> String {
-        format!("{}/{}/{}", url::of_namespace(&self.namespace), self.kind.folder(), escape_in_path(&self.name))
+        format!(
+            "{}/{}/{}",
+            url::of_namespace(&self.namespace),
+            self.kind.folder(),
+            escape_in_path(&self.name)
+        )
     }
 
     /// First fields of its document.
     pub(crate) fn named(&self) -> Named {
-        Named { resource: self.url(), namespace: self.namespace.as_str().to_owned(), name: self.name.clone() }
+        Named {
+            resource: self.url(),
+            namespace: self.namespace.as_str().to_owned(),
+            name: self.name.clone(),
+        }
     }
 }
 
-/// The resource and the session of a claim or a candidacy in `namespace`, by its key or its record; `None` for other keys.
+/// The resource and the session of a claim or a candidacy in `namespace`, by its key or its record;
+/// `None` for other keys.
 pub(crate) fn claim_of_key(namespace: &Namespace, key: &[u8]) -> Option<(Resource, SessionId)> {
     let key = std::str::from_utf8(key).ok()?;
     let (line, session) = key.rsplit_once('/')?;
@@ -162,19 +213,40 @@ pub(crate) fn claim_of_key(namespace: &Namespace, key: &[u8]) -> Option<(Resourc
         ResourceKind::PriorityElections => part == "candidates",
         _ => false,
     };
-    let name = percent_decode_str(name).decode_utf8().ok().filter(|_| is_claim && !name.contains('/'))?;
-    Some((Resource { namespace: namespace.clone(), kind, name: name.into_owned() }, session))
+    let name = percent_decode_str(name)
+        .decode_utf8()
+        .ok()
+        .filter(|_| is_claim && !name.contains('/'))?;
+    Some((
+        Resource {
+            namespace: namespace.clone(),
+            kind,
+            name: name.into_owned(),
+        },
+        session,
+    ))
 }
 
-/// The resource of a session's claim or candidacy in namespace `-`; `None` for other keys. There the key does not show the kind of a resource, but its
-/// record does: a candidacy has none.
-pub(crate) fn claimed_verbatim(key: &[u8], record: &ClaimRecord, session: SessionId) -> Option<Resource> {
+/// The resource of a session's claim or candidacy in namespace `-`; `None` for other keys. There
+/// the key does not show the kind of a resource, but its record does: a candidacy has none.
+pub(crate) fn claimed_verbatim(
+    key: &[u8],
+    record: &ClaimRecord,
+    session: SessionId,
+) -> Option<Resource> {
     let namespace = Namespace::verbatim();
-    let name = std::str::from_utf8(key).ok()?.strip_suffix(&format!("/{session}"))?;
+    let name = std::str::from_utf8(key)
+        .ok()?
+        .strip_suffix(&format!("/{session}"))?;
     let (kind, name) = if let Some(own) = name.strip_prefix(&format!("/{}/", namespace.as_str())) {
         let (kind, name) = own.strip_prefix("_meta/")?.split_once('/')?;
-        let kind = [ResourceKind::RwLocks, ResourceKind::LockSets].into_iter().find(|known| known.folder() == kind)?;
-        (kind, percent_decode_str(name).decode_utf8().ok()?.into_owned())
+        let kind = [ResourceKind::RwLocks, ResourceKind::LockSets]
+            .into_iter()
+            .find(|known| known.folder() == kind)?;
+        (
+            kind,
+            percent_decode_str(name).decode_utf8().ok()?.into_owned(),
+        )
     } else if *record == ClaimRecord::default() {
         (ResourceKind::Elections, name.to_owned())
     } else if let Some(name) = name.strip_suffix("/claims") {
@@ -182,7 +254,11 @@ pub(crate) fn claimed_verbatim(key: &[u8], record: &ClaimRecord, session: Sessio
     } else {
         (ResourceKind::Locks, name.to_owned())
     };
-    Some(Resource { namespace, kind, name })
+    Some(Resource {
+        namespace,
+        kind,
+        name,
+    })
 }
 
 #[cfg(test)]
@@ -195,16 +271,33 @@ mod tests {
 
     #[test]
     fn a_lock_has_the_key_that_etcds_clients_use() {
-        assert_eq!(named("default", ResourceKind::Locks, "orders").etcd_name(), "/default/locks/orders");
-        assert_eq!(named("default", ResourceKind::Locks, "orders").prefix(), "/default/locks/orders/");
+        assert_eq!(
+            named("default", ResourceKind::Locks, "orders").etcd_name(),
+            "/default/locks/orders"
+        );
+        assert_eq!(
+            named("default", ResourceKind::Locks, "orders").prefix(),
+            "/default/locks/orders/"
+        );
         let verbatim = named("-", ResourceKind::Locks, "/my/app");
-        assert_eq!((verbatim.etcd_name().as_str(), verbatim.url()), ("/my/app", "/v1/ns/-/locks/%2Fmy%2Fapp".into()));
+        assert_eq!(
+            (verbatim.etcd_name().as_str(), verbatim.url()),
+            ("/my/app", "/v1/ns/-/locks/%2Fmy%2Fapp".into())
+        );
     }
 
     #[test]
     fn no_lock_has_its_keys_among_the_records_of_claims() {
-        for name in ["/a/_meta/rw-locks/x", "/a/_meta/lock-sets", "/-", "/-/_meta/elections/x"] {
-            assert!(Resource::new(Namespace::parse("-").unwrap(), ResourceKind::Locks, name).is_err(), "{name}");
+        for name in [
+            "/a/_meta/rw-locks/x",
+            "/a/_meta/lock-sets",
+            "/-",
+            "/-/_meta/elections/x",
+        ] {
+            assert!(
+                Resource::new(Namespace::parse("-").unwrap(), ResourceKind::Locks, name).is_err(),
+                "{name}"
+            );
         }
     }
 
@@ -213,14 +306,24 @@ mod tests {
     fn a_name_that_begins_with_a_slash_is_for_the_namespace_of_etcds_prefixes() {
         for kind in ResourceKind::ALL {
             let problem = Resource::new(Namespace::default(), kind, "/my/app").unwrap_err();
-            assert_eq!(problem.detail().contains("/v1/ns/-/"), kind.may_be_verbatim(), "{}", problem.detail());
+            assert_eq!(
+                problem.detail().contains("/v1/ns/-/"),
+                kind.may_be_verbatim(),
+                "{}",
+                problem.detail()
+            );
         }
-        assert!(Resource::new(Namespace::parse("-").unwrap(), ResourceKind::Barriers, "a").is_err());
+        assert!(
+            Resource::new(Namespace::parse("-").unwrap(), ResourceKind::Barriers, "a").is_err()
+        );
     }
 
     #[test]
     fn a_slash_in_a_name_is_not_a_slash_in_the_key() {
-        assert_eq!(named("a", ResourceKind::Locks, "x/y").etcd_name(), "/a/locks/x%2Fy");
+        assert_eq!(
+            named("a", ResourceKind::Locks, "x/y").etcd_name(),
+            "/a/locks/x%2Fy"
+        );
         assert_eq!(
             named("a", ResourceKind::Locks, "x%2Fy").etcd_name(),
             "/a/locks/x%252Fy",
@@ -240,10 +343,16 @@ mod tests {
             (ResourceKind::Locks, "/default/locks/a%2Fb/1f"),
             (ResourceKind::RwLocks, "/default/rw-locks/a%2Fb/read/1f"),
             (ResourceKind::RwLocks, "/default/rw-locks/a%2Fb/write/1f"),
-            (ResourceKind::Semaphores, "/default/semaphores/a%2Fb/claims/1f"),
+            (
+                ResourceKind::Semaphores,
+                "/default/semaphores/a%2Fb/claims/1f",
+            ),
             (ResourceKind::LockSets, "/default/_meta/lock-sets/a%2Fb/1f"),
             (ResourceKind::Elections, "/default/elections/a%2Fb/1f"),
-            (ResourceKind::PriorityElections, "/default/priority-elections/a%2Fb/candidates/1f"),
+            (
+                ResourceKind::PriorityElections,
+                "/default/priority-elections/a%2Fb/candidates/1f",
+            ),
         ] {
             let claim = Some((named("default", kind, "a/b"), session));
             assert_eq!(claim_of_key(&namespace, key.as_bytes()), claim, "{key}");
@@ -265,8 +374,15 @@ mod tests {
             "/default/_sessions/1f",
             "\u{0}",
         ] {
-            assert_eq!(claim_of_key(&Namespace::default(), key.as_bytes()), None, "{key}");
+            assert_eq!(
+                claim_of_key(&Namespace::default(), key.as_bytes()),
+                None,
+                "{key}"
+            );
         }
-        assert_eq!(claim_of_key(&Namespace::default(), b"/default/locks/\xff/1"), None);
+        assert_eq!(
+            claim_of_key(&Namespace::default(), b"/default/locks/\xff/1"),
+            None
+        );
     }
 }

@@ -6,11 +6,19 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use recipes::names::Namespace;
 
 /// Characters that are escaped in a segment of a path.
-const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 /// Path of a namespace.
 pub(crate) fn of_namespace(namespace: &Namespace) -> String {
-    if namespace.is_default() { "/v1".to_owned() } else { format!("/v1/ns/{}", namespace.as_str()) }
+    if namespace.is_default() {
+        "/v1".to_owned()
+    } else {
+        format!("/v1/ns/{}", namespace.as_str())
+    }
 }
 
 /// A name as a segment of a path.

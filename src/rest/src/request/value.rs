@@ -1,7 +1,8 @@
 //! Keys and values in JSON documents. The store keeps the bytes themselves, without any wrapping.
 //!
-//! Documents show UTF-8 as text and other bytes in base64, and always name the encoding. They show a value as JSON only on request, so that
-//! the type of a field does not depend on the stored value.
+//! Documents show UTF-8 as text and other bytes in base64, and always name the encoding. They show
+//! a value as JSON only on request, so that the type of a field does not depend on the stored
+//! value.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -73,10 +74,12 @@ pub(crate) struct KeyDocument {
     /// Session or lease of the key. When it ends, the key is deleted. Absent for a key without one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) session: Option<String>,
-    /// `true` if a recipe manages the key. Do not write it: for example, two clients could then hold one lock.
+    /// `true` if a recipe manages the key. Do not write it: for example, two clients could then
+    /// hold one lock.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) managed: bool,
-    /// Time until the key expires without a keepalive for its session. Absent in lists, for older revisions, and if no leader answers.
+    /// Time until the key expires without a keepalive for its session. Absent in lists, for older
+    /// revisions, and if no leader answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expires_in: Option<Span>,
 }
@@ -84,7 +87,11 @@ pub(crate) struct KeyDocument {
 impl RequestedEncoding {
     /// Takes the parameter `encoding`.
     pub(crate) fn of(query: &mut Query) -> Result<Self, Problem> {
-        let choices = [("auto", Self::Auto), ("base64", Self::Base64), ("json", Self::Json)];
+        let choices = [
+            ("auto", Self::Auto),
+            ("base64", Self::Base64),
+            ("json", Self::Json),
+        ];
         Ok(query.choice("encoding", &choices)?.unwrap_or_default())
     }
 
@@ -93,11 +100,20 @@ impl RequestedEncoding {
         if self == Self::Json
             && let Ok(value) = serde_json::from_slice(bytes)
         {
-            return EncodedValue { value, encoding: Encoding::Json };
+            return EncodedValue {
+                value,
+                encoding: Encoding::Json,
+            };
         }
         match std::str::from_utf8(bytes) {
-            Ok(text) if self != Self::Base64 => EncodedValue { value: text.into(), encoding: Encoding::Utf8 },
-            _ => EncodedValue { value: STANDARD.encode(bytes).into(), encoding: Encoding::Base64 },
+            Ok(text) if self != Self::Base64 => EncodedValue {
+                value: text.into(),
+                encoding: Encoding::Utf8,
+            },
+            _ => EncodedValue {
+                value: STANDARD.encode(bytes).into(),
+                encoding: Encoding::Base64,
+            },
         }
     }
 
@@ -106,7 +122,11 @@ impl RequestedEncoding {
         let mut memory = 0;
         let fitting = values.take_while(|value| {
             let has_room = memory < PARSED_BYTES_MAX;
-            memory += if self == Self::Json { json_memory(value) } else { 0 };
+            memory += if self == Self::Json {
+                json_memory(value)
+            } else {
+                0
+            };
             has_room
         });
         fitting.count()
@@ -155,7 +175,9 @@ impl InputEncoding {
         match self {
             Self::Utf8 => Ok(text.into()),
             Self::Base64 => {
-                let bytes = STANDARD.decode(&text).map_err(|error| Problem::invalid(format!("value: {error}")))?;
+                let bytes = STANDARD
+                    .decode(&text)
+                    .map_err(|error| Problem::invalid(format!("value: {error}")))?;
                 Ok(bytes.into())
             }
         }
@@ -179,24 +201,52 @@ mod tests {
     #[test]
     fn the_encoding_fits_the_bytes() {
         let shown = |value: Value, encoding| EncodedValue { value, encoding };
-        assert_eq!(RequestedEncoding::Auto.show(b"42"), shown(json!("42"), Encoding::Utf8), "text stays a string");
-        assert_eq!(RequestedEncoding::Auto.show(b"\xff"), shown(json!("/w=="), Encoding::Base64));
-        assert_eq!(RequestedEncoding::Base64.show(b"42"), shown(json!("NDI="), Encoding::Base64));
-        assert_eq!(RequestedEncoding::Json.show(b"{\"a\":[1]}"), shown(json!({"a": [1]}), Encoding::Json));
-        assert_eq!(RequestedEncoding::Json.show(b"plain"), shown(json!("plain"), Encoding::Utf8));
-        assert_eq!(RequestedEncoding::Json.show(b"\xff"), shown(json!("/w=="), Encoding::Base64));
-        assert_eq!(RequestedEncoding::Json.show(b""), shown(json!(""), Encoding::Utf8));
+        assert_eq!(
+            RequestedEncoding::Auto.show(b"42"),
+            shown(json!("42"), Encoding::Utf8),
+            "text stays a string"
+        );
+        assert_eq!(
+            RequestedEncoding::Auto.show(b"\xff"),
+            shown(json!("/w=="), Encoding::Base64)
+        );
+        assert_eq!(
+            RequestedEncoding::Base64.show(b"42"),
+            shown(json!("NDI="), Encoding::Base64)
+        );
+        assert_eq!(
+            RequestedEncoding::Json.show(b"{\"a\":[1]}"),
+            shown(json!({"a": [1]}), Encoding::Json)
+        );
+        assert_eq!(
+            RequestedEncoding::Json.show(b"plain"),
+            shown(json!("plain"), Encoding::Utf8)
+        );
+        assert_eq!(
+            RequestedEncoding::Json.show(b"\xff"),
+            shown(json!("/w=="), Encoding::Base64)
+        );
+        assert_eq!(
+            RequestedEncoding::Json.show(b""),
+            shown(json!(""), Encoding::Utf8)
+        );
     }
 
     #[test]
     fn deep_json_is_text() {
         let deep = "[".repeat(100_000) + &"]".repeat(100_000);
-        assert_eq!(RequestedEncoding::Json.show(deep.as_bytes()).encoding, Encoding::Utf8);
+        assert_eq!(
+            RequestedEncoding::Json.show(deep.as_bytes()).encoding,
+            Encoding::Utf8
+        );
     }
 
     #[test]
     fn a_binary_key_names_its_encoding() {
         assert_eq!(show_key(b"app/color"), ("app/color".to_owned(), None));
-        assert_eq!(show_key(b"\xff"), ("/w==".to_owned(), Some(Encoding::Base64)));
+        assert_eq!(
+            show_key(b"\xff"),
+            ("/w==".to_owned(), Some(Encoding::Base64))
+        );
     }
 }

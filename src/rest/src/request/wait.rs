@@ -10,12 +10,15 @@ use crate::problem::{Kind, Problem};
 use crate::request::duration::Span;
 use crate::request::query::Query;
 
-/// Longest wait of a request. Proxies rarely allow more than a minute; a client behind a proxy repeats its request.
+/// Longest wait of a request. Proxies rarely allow more than a minute; a client behind a proxy
+/// repeats its request.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// Checks the field `wait` of a body. Without it the request does not wait.
 pub(crate) fn in_body(wait: Option<Span>) -> Result<Duration, Problem> {
-    wait.map_or(Ok(Duration::ZERO), |span| span.within("wait", Duration::ZERO, WAIT_MAX))
+    wait.map_or(Ok(Duration::ZERO), |span| {
+        span.within("wait", Duration::ZERO, WAIT_MAX)
+    })
 }
 
 /// Takes the parameter `wait`.
@@ -23,15 +26,19 @@ pub(crate) fn in_query(query: &mut Query) -> Result<Duration, Problem> {
     in_body(query.span("wait")?)
 }
 
-/// The problem of a session that cannot take part. If the request itself was to open the session, and the session has expired, then an earlier
-/// arrival of the same request opened it.
+/// The problem of a session that cannot take part. If the request itself was to open the session,
+/// and the session has expired, then an earlier arrival of the same request opened it.
 pub(crate) fn absent(session: &Session, why: NoSession) -> Problem {
     let id = SessionId::of(session.lease());
     match (why, session) {
         (NoSession::Expired, Session::Existing(_)) => crate::sessions::not_found(id),
-        (NoSession::Expired, Session::New(_)) => {
-            Problem::new(Kind::ClaimLost, "the session that was opened for this request has ended")
-        }
-        (NoSession::Conflict, _) => Problem::new(Kind::SessionConflict, format!("session {id} exists and is another")),
+        (NoSession::Expired, Session::New(_)) => Problem::new(
+            Kind::ClaimLost,
+            "the session that was opened for this request has ended",
+        ),
+        (NoSession::Conflict, _) => Problem::new(
+            Kind::SessionConflict,
+            format!("session {id} exists and is another"),
+        ),
     }
 }

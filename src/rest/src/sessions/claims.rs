@@ -1,4 +1,5 @@
-//! Claims and candidacies of a session. The keys on its lease lead to them, so claims of etcd clients are included.
+//! Claims and candidacies of a session. The keys on its lease lead to them, so claims of etcd
+//! clients are included.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,8 @@ use utoipa::ToSchema;
 use crate::request::resource::{Resource, claim_of_key, claimed_verbatim};
 use crate::state::ReadAt;
 
-/// Maximum number of claims in the document of a session, and in its stream. Only root can attach so many keys to a lease.
+/// Maximum number of claims in the document of a session, and in its stream. Only root can attach
+/// so many keys to a lease.
 #[expect(clippy::cast_possible_truncation, reason = "a small positive constant")]
 pub(crate) const CLAIMS_MAX: usize = node::DataSize::USER_LEASE_KEYS_MAX as usize + 1000;
 
@@ -47,20 +49,36 @@ pub(crate) enum SessionClaimState {
 impl SessionClaim {
     /// A claim on `resource` that the member could not read because of a [limit](is_limit).
     pub(crate) fn unknown(resource: &Resource) -> Self {
-        Self { resource: resource.url(), state: SessionClaimState::Unknown, token: None }
+        Self {
+            resource: resource.url(),
+            state: SessionClaimState::Unknown,
+            token: None,
+        }
     }
 
     /// The claim on `resource`.
     pub(crate) fn of(resource: &Resource, claim: &Claim) -> Self {
-        let state = if claim.is_held() { SessionClaimState::Held } else { SessionClaimState::Queued };
+        let state = if claim.is_held() {
+            SessionClaimState::Held
+        } else {
+            SessionClaimState::Queued
+        };
         let token = claim.is_held().then(|| claim.token.get());
-        Self { resource: resource.url(), state, token }
+        Self {
+            resource: resource.url(),
+            state,
+            token,
+        }
     }
 }
 
-/// Whether a limit has stopped the read of a claim. Other writers of its queue can cause this, so it must not hide the session's other claims.
+/// Whether a limit has stopped the read of a claim. Other writers of its queue can cause this, so
+/// it must not hide the session's other claims.
 pub(crate) const fn is_limit(error: &node::Error) -> bool {
-    matches!(error, node::Error::Rejected(Rejection::RequestTooLarge) | node::Error::LimitReached(_))
+    matches!(
+        error,
+        node::Error::Rejected(Rejection::RequestTooLarge) | node::Error::LimitReached(_)
+    )
 }
 
 /// The claims of a session, without claims that the caller may not read.
@@ -70,8 +88,18 @@ pub(crate) async fn claims_of(
     session: SessionId,
 ) -> Result<Vec<SessionClaim>, node::Error> {
     let mut claims = Vec::new();
-    for resource in claimed_resources(at, namespace, session).await.into_iter().take(CLAIMS_MAX) {
-        match at.rest.handle.locks().known_claim_of(at.caller, &resource.claimable(), session.lease()).await {
+    for resource in claimed_resources(at, namespace, session)
+        .await
+        .into_iter()
+        .take(CLAIMS_MAX)
+    {
+        match at
+            .rest
+            .handle
+            .locks()
+            .known_claim_of(at.caller, &resource.claimable(), session.lease())
+            .await
+        {
             Ok(claim) => claims.extend(claim.map(|claim| SessionClaim::of(&resource, &claim))),
             Err(node::Error::Rejected(Rejection::PermissionDenied)) => {}
             Err(error) if is_limit(&error) => claims.push(SessionClaim::unknown(&resource)),
@@ -82,22 +110,42 @@ pub(crate) async fn claims_of(
     Ok(claims)
 }
 
-/// The resources on which the session has claims. For a claim on a lock set this is the set, without its locks.
-pub(crate) async fn claimed_resources(at: ReadAt<'_>, namespace: &Namespace, session: SessionId) -> Vec<Resource> {
+/// The resources on which the session has claims. For a claim on a lock set this is the set,
+/// without its locks.
+pub(crate) async fn claimed_resources(
+    at: ReadAt<'_>,
+    namespace: &Namespace,
+    session: SessionId,
+) -> Vec<Resource> {
     let mut in_records = BTreeSet::new();
     let mut claims: Vec<(Bytes, Resource)> = Vec::new();
     for key in at.rest.handle.leases().keys(session.lease()) {
         consume_budget().await;
         let found = if namespace.is_verbatim() {
             let record = record_of(at, key.clone()).await;
-            in_records.extend(record.keys.iter().chain(&record.shared).cloned().map(Bytes::from));
+            in_records.extend(
+                record
+                    .keys
+                    .iter()
+                    .chain(&record.shared)
+                    .cloned()
+                    .map(Bytes::from),
+            );
             claimed_verbatim(&key, &record, session)
         } else {
-            claim_of_key(namespace, &key).filter(|(_, of)| *of == session).map(|(resource, _)| resource)
+            claim_of_key(namespace, &key)
+                .filter(|(_, of)| *of == session)
+                .map(|(resource, _)| resource)
         };
         let Some(resource) = found else { continue };
         if resource.kind == ResourceKind::LockSets {
-            in_records.extend(record_of(at, key.clone()).await.keys.into_iter().map(Bytes::from));
+            in_records.extend(
+                record_of(at, key.clone())
+                    .await
+                    .keys
+                    .into_iter()
+                    .map(Bytes::from),
+            );
         }
         claims.push((key, resource));
     }
@@ -107,6 +155,8 @@ pub(crate) async fn claimed_resources(at: ReadAt<'_>, namespace: &Namespace, ses
 
 /// The record in a claim's key.
 async fn record_of(at: ReadAt<'_>, key: Bytes) -> ClaimRecord {
-    let Some(kv) = at.key(key).await.ok().flatten() else { return ClaimRecord::default() };
+    let Some(kv) = at.key(key).await.ok().flatten() else {
+        return ClaimRecord::default();
+    };
     ClaimRecord::of(&kv)
 }

@@ -1,15 +1,19 @@
 //! The event stream of a session: changes of its claims and candidacies.
 //!
-//! An open stream does not keep the session alive, because a proxy may hold the connection of a dead client. When the last stream of a session
-//! closes, the session has its `disconnect_grace` left, if it has one. A new stream renews such a session once, and every other open stream does so
-//! too.
+//! An open stream does not keep the session alive, because a proxy may hold the connection of a
+//! dead client. When the last stream of a session closes, the session has its `disconnect_grace`
+//! left, if it has one. A new stream renews such a session once, and every other open stream does
+//! so too.
 //!
-//! After each change of the session's keys, the stream reads the claims with these keys, and sends the difference to the last known state. After a
-//! gap in the changes, it reads all claims. So it misses only claims that appeared and disappeared within the gap.
+//! After each change of the session's keys, the stream reads the claims with these keys, and sends
+//! the difference to the last known state. After a gap in the changes, it reads all claims. So it
+//! misses only claims that appeared and disappeared within the gap.
 //!
-//! If a limit stops the read of a claim, the claim has the state `unknown`. The stream reads it again after a pause, and follows the others meanwhile.
+//! If a limit stops the read of a claim, the claim has the state `unknown`. The stream reads it
+//! again after a pause, and follows the others meanwhile.
 //!
-//! The known claims count for the user, as the keys that it follows. Above that limit, a stream with many claims ends.
+//! The known claims count for the user, as the keys that it follows. Above that limit, a stream
+//! with many claims ends.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::iter::once;
@@ -38,7 +42,9 @@ use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::path::SessionPath;
 use crate::request::resource::Resource;
-use crate::sessions::claims::{CLAIMS_MAX, SessionClaim, SessionClaimState, claimed_resources, is_limit};
+use crate::sessions::claims::{
+    CLAIMS_MAX, SessionClaim, SessionClaimState, claimed_resources, is_limit,
+};
 use crate::sessions::notice::{Notice, NoticeKind};
 use crate::sessions::record::Lifetime;
 use crate::sessions::{Session, SessionState, find_record, not_found};
@@ -56,7 +62,8 @@ pub(crate) struct LostClaim {
     /// Path of the lock or the election.
     #[schema(examples("/v1/locks/nightly"))]
     pub(crate) resource: String,
-    /// Its fencing token, which is stale now; absent if the claim waited. A claim in the state `unknown` may have held, so it has a token.
+    /// Its fencing token, which is stale now; absent if the claim waited. A claim in the state
+    /// `unknown` may have held, so it has a token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<i64>,
     /// Reason of the loss.
@@ -98,15 +105,19 @@ pub(crate) struct SessionEnded {
 
 /// Follows the claims and candidacies of a session.
 ///
-/// Events: `session` is the first one, with all current `claims`; a claim that is missing there is lost. After changes: `queued`, `granted`, `lost`
-/// and `revoke-requested`. `ended` is the last one. The stream sends a blank line every `keepalive_interval`, every quarter of the
-/// `disconnect_grace`, and at least every 10 s. It follows at most 6,000 claims. With authentication, only root can exceed that number.
+/// Events: `session` is the first one, with all current `claims`; a claim that is missing there is
+/// lost. After changes: `queued`, `granted`, `lost` and `revoke-requested`. `ended` is the last
+/// one. The stream sends a blank line every `keepalive_interval`, every quarter of the
+/// `disconnect_grace`, and at least every 10 s. It follows at most 6,000 claims. With
+/// authentication, only root can exceed that number.
 ///
-/// The event `unknown` means that the queue of a claim exceeds a limit of the member. The stream reads this claim again every 5 s. When the queue
-/// is short enough, it sends `queued` or `granted`.
+/// The event `unknown` means that the queue of a claim exceeds a limit of the member. The stream
+/// reads this claim again every 5 s. When the queue is short enough, it sends `queued` or
+/// `granted`.
 ///
-/// The stream does not keep the session alive: send keepalives as well. After the end of its last stream, a session with a `disconnect_grace` lives
-/// only for that time. With authentication, only the streams of the session's owner start or delay this time.
+/// The stream does not keep the session alive: send keepalives as well. After the end of its last
+/// stream, a session with a `disconnect_grace` lives only for that time. With authentication, only
+/// the streams of the session's owner start or delay this time.
 #[utoipa::path(
     get,
     path = "/sessions/{id}/events",
@@ -119,35 +130,71 @@ pub(crate) struct SessionEnded {
 )]
 pub(crate) async fn follow(
     State(rest): State<Rest>,
-    Call(caller, SessionPath { namespace, session: id }): Call<SessionPath>,
+    Call(
+        caller,
+        SessionPath {
+            namespace,
+            session: id,
+        },
+    ): Call<SessionPath>,
     method: Method,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
-    let record = find_record(&rest, &caller, &namespace, id).await.map_err(Problem::of_read)?;
+    let record = find_record(&rest, &caller, &namespace, id)
+        .await
+        .map_err(Problem::of_read)?;
     let record = record.ok_or_else(|| not_found(id))?;
-    let feed = rest.handle.sessions().follow(id.lease()).await.map_err(Problem::of_read)?;
+    let feed = rest
+        .handle
+        .sessions()
+        .follow(id.lease())
+        .await
+        .map_err(Problem::of_read)?;
     // The check comes last, because another client may have taken the id before the feed began.
-    let info = rest.handle.sessions().find_own(&caller, id.lease(), &namespace.session_record(id)).await;
-    let info = info.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
-    // HEAD opens no stream, so its end must not shorten the session. Another client must not shorten it either: the session can take a lock
-    // in another namespace during the grace period.
+    let info = rest
+        .handle
+        .sessions()
+        .find_own(&caller, id.lease(), &namespace.session_record(id))
+        .await;
+    let info = info
+        .map_err(Problem::of_read)?
+        .ok_or_else(|| not_found(id))?;
+    // HEAD opens no stream, so its end must not shorten the session. Another client must not
+    // shorten it either: the session can take a lock in another namespace during the grace period.
     let is_foreign = rest.handle.auth().is_enabled() && info.is_of_another(&caller);
-    let grace = record.disconnect_grace_s.filter(|_| method != Method::HEAD && !is_foreign);
+    let grace = record
+        .disconnect_grace_s
+        .filter(|_| method != Method::HEAD && !is_foreign);
     let grace = grace.and_then(|seconds| i64::try_from(seconds).ok());
-    let grace = grace.map(|seconds| rest.handle.sessions().disconnect_grace(caller.identity(), id.lease(), seconds));
+    let grace = grace.map(|seconds| {
+        rest.handle
+            .sessions()
+            .disconnect_grace(caller.identity(), id.lease(), seconds)
+    });
     if let Some(grace) = &grace {
-        // Another stream may have closed just before. If this renewal fails, the client can still send a keepalive within the grace.
+        // Another stream may have closed just before. If this renewal fails, the client can still
+        // send a keepalive within the grace.
         grace.renew().await;
     }
-    let session = Session::of(&rest, id, record, Lifetime::of_ttl(info.ttl), rest.handle.revision());
+    let session = Session::of(
+        &rest,
+        id,
+        record,
+        Lifetime::of_ttl(info.ttl),
+        rest.handle.revision(),
+    );
     let own = KeyRange::Single(namespace.session_record(id));
     let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at());
     let heartbeat = if caller.owns(&info.owner) {
-        heartbeat.while_permitted(&rest.handle, &caller, own, |rights, record| rights.may_take_part(record.start()))
+        heartbeat.while_permitted(&rest.handle, &caller, own, |rights, record| {
+            rights.may_take_part(record.start())
+        })
     } else {
         heartbeat.while_permitted(&rest.handle, &caller, own, |rights, record| {
-            rights.may(Right::Read, record).and_then(|()| rights.may_take_part(record.start()))
+            rights
+                .may(Right::Read, record)
+                .and_then(|()| rights.may_take_part(record.start()))
         })
     };
     let mut events = SessionEvents {
@@ -167,9 +214,16 @@ pub(crate) async fn follow(
         frames: VecDeque::new(),
     };
     events.set_interval();
-    events.try_read_claims(|_, _| true).await.map_err(Problem::of_read)?;
+    events
+        .try_read_claims(|_, _| true)
+        .await
+        .map_err(Problem::of_read)?;
     events.count_claims().map_err(Problem::of_read)?;
-    let claims = events.claims.values().map(|known| known.claim.clone()).collect();
+    let claims = events
+        .claims
+        .values()
+        .map(|known| known.claim.clone())
+        .collect();
     events.frames = VecDeque::from([Frame::event("session", &SessionState { session, claims })]);
     Ok(respond(framing, events))
 }
@@ -181,7 +235,8 @@ struct SessionEvents {
     id: SessionId,
     /// `None` if the session does not depend on its streams.
     grace: Option<DisconnectGrace>,
-    /// Whether this stream has renewed the session after the end of another one. It may do so only once, because its client may be dead.
+    /// Whether this stream has renewed the session after the end of another one. It may do so only
+    /// once, because its client may be dead.
     has_renewed: bool,
     /// Whether the stream ends after `frames`.
     is_over: bool,
@@ -192,18 +247,27 @@ struct SessionEvents {
     claims: BTreeMap<String, KnownClaim>,
     /// The reservation for `claims` and `decisions`.
     memory: Option<MemoryReservation>,
-    /// One future for each waiting claim, which ends when the claim no longer waits. One more for a retry.
+    /// One future for each waiting claim, which ends when the claim no longer waits. One more for a
+    /// retry.
     decisions: FuturesUnordered<BoxFuture<'static, Trigger>>,
     frames: VecDeque<Frame>,
     heartbeat: Heartbeat,
 }
 
-/// Frees many claims in a turn of the user, because one closed connection can end hundreds of such streams.
+/// Frees many claims in a turn of the user, because one closed connection can end hundreds of such
+/// streams.
 impl Drop for SessionEvents {
     fn drop(&mut self) {
-        let Some(memory) = self.memory.take() else { return };
-        let kept = (std::mem::take(&mut self.claims), std::mem::take(&mut self.decisions), memory);
-        let (rest, caller) = (self.rest.clone(), self.caller.clone());
+        let Some(memory) = self.memory.take() else {
+            return;
+        };
+        let kept = (
+            std::mem::take(&mut self.claims),
+            std::mem::take(&mut self.decisions),
+            memory,
+        );
+        let rest = self.rest.clone();
+        let caller = self.caller.clone();
         tokio::spawn(async move {
             let _turn = rest.rendering.turn_to_read(&caller).await;
             yield_now().await;
@@ -217,7 +281,8 @@ struct KnownClaim {
     claim: SessionClaim,
     /// Token of the claim, even while it waits. Zero if the member could not read it.
     token: Revision,
-    /// Its record and its places, if the record is a separate key. The claim needs all of them, and they can lie outside the resource's prefix.
+    /// Its record and its places, if the record is a separate key. The claim needs all of them, and
+    /// they can lie outside the resource's prefix.
     keys: Vec<Bytes>,
     /// Whether the stream would miss the grant of the claim.
     is_unfollowed: bool,
@@ -225,21 +290,36 @@ struct KnownClaim {
 
 impl KnownClaim {
     fn of(resource: &Resource, claim: &Claim) -> Self {
-        let keys = if matches!(resource.kind, ResourceKind::LockSets | ResourceKind::RwLocks) {
-            once(claim.record.clone()).chain(claim.places.iter().map(|place| place.key(claim.lease))).collect()
+        let keys = if matches!(
+            resource.kind,
+            ResourceKind::LockSets | ResourceKind::RwLocks
+        ) {
+            once(claim.record.clone())
+                .chain(claim.places.iter().map(|place| place.key(claim.lease)))
+                .collect()
         } else {
             Vec::new()
         };
-        Self { claim: SessionClaim::of(resource, claim), token: claim.token, keys, is_unfollowed: false }
+        Self {
+            claim: SessionClaim::of(resource, claim),
+            token: claim.token,
+            keys,
+            is_unfollowed: false,
+        }
     }
 
     /// Estimates its memory.
     fn bytes(&self) -> usize {
-        let keys: usize = self.keys.iter().map(|key| size_of::<Bytes>() + key.len()).sum();
+        let keys: usize = self
+            .keys
+            .iter()
+            .map(|key| size_of::<Bytes>() + key.len())
+            .sum();
         CLAIM_BYTES + 4 * self.claim.resource.len() + keys
     }
 
-    /// Whether the notice says that another client broke this claim. That client can name one lock of a set, which has the set's token.
+    /// Whether the notice says that another client broke this claim. That client can name one lock
+    /// of a set, which has the set's token.
     fn is_broken_by(&self, notice: &Notice) -> bool {
         let may_be_named = notice.resource == self.claim.resource || !self.keys.is_empty();
         notice.kind == NoticeKind::Broken && notice.token == self.token.get() && may_be_named
@@ -265,7 +345,8 @@ impl Source for SessionEvents {
             if self.is_over {
                 return None;
             }
-            let (feed, decisions) = (&mut self.feed, &mut self.decisions);
+            let feed = &mut self.feed;
+            let decisions = &mut self.decisions;
             let trigger = async {
                 tokio::select! {
                     Some(trigger) = decisions.next() => trigger,
@@ -273,7 +354,8 @@ impl Source for SessionEvents {
                 }
             };
             match self.heartbeat.wait_for(trigger).await {
-                // Boxed, because most streams are idle most of the time, and would otherwise reserve the space of this future.
+                // Boxed, because most streams are idle most of the time, and would otherwise
+                // reserve the space of this future.
                 Awaited::Ready(trigger) => Box::pin(self.handle(trigger)).await,
                 Awaited::Idle => return Some(Frame::Ping),
                 Awaited::End => {
@@ -295,7 +377,9 @@ impl SessionEvents {
                 self.read_claims(|_, known| known.is_unfollowed).await;
             }
             Trigger::Fact(Some(SessionFact::Changed(change))) => self.handle_change(&change).await,
-            Trigger::Fact(Some(SessionFact::Shortened { remaining })) => self.renew_once(remaining).await,
+            Trigger::Fact(Some(SessionFact::Shortened { remaining })) => {
+                self.renew_once(remaining).await
+            }
             Trigger::Fact(Some(SessionFact::TtlChanged { .. })) => self.set_interval(),
             Trigger::Fact(Some(SessionFact::Ended)) => self.end(),
             Trigger::Fact(None) => self.resume().await,
@@ -308,8 +392,10 @@ impl SessionEvents {
     fn count_claims(&mut self) -> Result<(), node::Error> {
         let bytes = self.claims.values().map(KnownClaim::bytes).sum();
         self.memory = None;
-        self.memory =
-            self.rest.count_kept(&self.caller, &self.namespace.session_records(), bytes).inspect_err(|_| {
+        self.memory = self
+            .rest
+            .count_kept(&self.caller, &self.namespace.session_records(), bytes)
+            .inspect_err(|_| {
                 self.stop();
                 self.claims.clear();
                 self.decisions.clear();
@@ -317,19 +403,33 @@ impl SessionEvents {
         Ok(())
     }
 
-    /// Sets the interval of blank lines, so that the client notices a dead connection in time. The connection may break only on the member's side,
-    /// and then the grace has begun.
+    /// Sets the interval of blank lines, so that the client notices a dead connection in time. The
+    /// connection may break only on the member's side, and then the grace has begun.
     fn set_interval(&mut self) {
-        let seconds = |seconds: i64| Duration::from_secs(u64::try_from(seconds).unwrap_or(1).max(1));
-        if let Some(ttl) = self.rest.handle.leases().ttl_for(&self.caller, self.id.lease()) {
-            let of_grace = self.grace.as_ref().map(|grace| seconds(grace.seconds()) / 4);
-            self.heartbeat.beat_at_least_every(of_grace.unwrap_or(Duration::MAX).min(seconds(ttl) / 3));
+        let seconds =
+            |seconds: i64| Duration::from_secs(u64::try_from(seconds).unwrap_or(1).max(1));
+        if let Some(ttl) = self
+            .rest
+            .handle
+            .leases()
+            .ttl_for(&self.caller, self.id.lease())
+        {
+            let of_grace = self
+                .grace
+                .as_ref()
+                .map(|grace| seconds(grace.seconds()) / 4);
+            self.heartbeat
+                .beat_at_least_every(of_grace.unwrap_or(Duration::MAX).min(seconds(ttl) / 3));
         }
     }
 
     /// Renews the session once, if another stream of it has closed.
     async fn renew_once(&mut self, remaining: i64) {
-        if let Some(grace) = self.grace.as_ref().filter(|grace| !self.has_renewed && grace.explains(remaining)) {
+        if let Some(grace) = self
+            .grace
+            .as_ref()
+            .filter(|grace| !self.has_renewed && grace.explains(remaining))
+        {
             // If this fails, the client can still send a keepalive within the grace.
             self.has_renewed = grace.renew().await;
         }
@@ -340,9 +440,16 @@ impl SessionEvents {
         match self.rest.handle.sessions().follow(self.id.lease()).await {
             Ok(feed) => {
                 self.feed = feed;
-                // During the gap, the client may have opened a session with this id in another namespace.
+                // During the gap, the client may have opened a session with this id in another
+                // namespace.
                 let record = self.namespace.session_record(self.id);
-                if self.has_ended() || !self.rest.handle.leases().has_key_below(self.id.lease(), &record) {
+                if self.has_ended()
+                    || !self
+                        .rest
+                        .handle
+                        .leases()
+                        .has_key_below(self.id.lease(), &record)
+                {
                     return self.end();
                 }
                 self.read_claims(|_, _| true).await;
@@ -364,15 +471,30 @@ impl SessionEvents {
         for known in std::mem::take(&mut self.claims).into_values() {
             self.push_lost(known, LossReason::SessionEnded, None);
         }
-        self.frames.push_back(Frame::event("ended", &SessionEnded { session: self.id.to_string() }));
+        self.frames.push_back(Frame::event(
+            "ended",
+            &SessionEnded {
+                session: self.id.to_string(),
+            },
+        ));
     }
 
     async fn handle_change(&mut self, change: &SessionChange) {
-        let notice = change.notice(&self.namespace.notice_key(self.id)).and_then(Notice::read);
-        if let Some(Notice { kind: NoticeKind::RevokeRequested, resource, reason, .. }) = notice
+        let notice = change
+            .notice(&self.namespace.notice_key(self.id))
+            .and_then(Notice::read);
+        if let Some(Notice {
+            kind: NoticeKind::RevokeRequested,
+            resource,
+            reason,
+            ..
+        }) = notice
             && self.may_use_session()
         {
-            self.frames.push_back(Frame::event("revoke-requested", &RevokeRequested { resource, reason }));
+            self.frames.push_back(Frame::event(
+                "revoke-requested",
+                &RevokeRequested { resource, reason },
+            ));
         }
         self.read_claims(|resource, known| {
             change.touches(&resource.prefix()) || known.keys.iter().any(|key| change.touches(key))
@@ -380,23 +502,35 @@ impl SessionEvents {
         .await;
     }
 
-    /// Whether the client may still use the session. Since the stream opened, the session may have got claims beyond the client's rights.
+    /// Whether the client may still use the session. Since the stream opened, the session may have
+    /// got claims beyond the client's rights.
     fn may_use_session(&self) -> bool {
-        self.rest.handle.auth().permit_renewal(&self.caller, self.id.lease()).is_ok() && !self.has_ended()
+        self.rest
+            .handle
+            .auth()
+            .permit_renewal(&self.caller, self.id.lease())
+            .is_ok()
+            && !self.has_ended()
     }
 
     /// Whether the session has ended, even if another client has opened one with its id.
     fn has_ended(&self) -> bool {
-        !self.rest.handle.leases().exists_for(&self.caller, self.id.lease())
+        !self
+            .rest
+            .handle
+            .leases()
+            .exists_for(&self.caller, self.id.lease())
     }
 
-    /// As [`Self::try_read_claims`]. After an error, the client gets the reason when it connects again.
+    /// As [`Self::try_read_claims`]. After an error, the client gets the reason when it connects
+    /// again.
     async fn read_claims(&mut self, is_touched: impl Fn(&Resource, &KnownClaim) -> bool) {
         let _ = self.try_read_claims(is_touched).await;
     }
 
-    /// Reads new claims, and known claims for which `is_touched` is true. Checks that the other claims still exist. Sends all
-    /// differences. An error other than a limit ends the stream, because the stream could miss a grant or a loss.
+    /// Reads new claims, and known claims for which `is_touched` is true. Checks that the other
+    /// claims still exist. Sends all differences. An error other than a limit ends the stream,
+    /// because the stream could miss a grant or a loss.
     async fn try_read_claims(
         &mut self,
         is_touched: impl Fn(&Resource, &KnownClaim) -> bool,
@@ -407,7 +541,9 @@ impl SessionEvents {
             return Ok(());
         }
         let mut before = std::mem::take(&mut self.claims);
-        for resource in claimed_resources(self.rest.latest(&self.caller), &self.namespace, self.id).await {
+        for resource in
+            claimed_resources(self.rest.latest(&self.caller), &self.namespace, self.id).await
+        {
             consume_budget().await;
             let mut known = before.remove(&resource.url());
             if known.is_none() && before.len() + self.claims.len() >= CLAIMS_MAX {
@@ -417,17 +553,34 @@ impl SessionEvents {
                 self.claims.insert(resource.url(), known);
                 continue;
             }
-            let (claimable, lease) = (resource.claimable(), self.id.lease());
-            let mut found = self.rest.handle.locks().known_claim_of(&self.caller, &claimable, lease).await;
-            // An upgrade can replace a reader's key during the read. That happens at most once to a claim.
-            if known.is_some() && resource.kind == ResourceKind::RwLocks && matches!(found, Ok(None)) {
-                found = self.rest.handle.locks().known_claim_of(&self.caller, &claimable, lease).await;
+            let claimable = resource.claimable();
+            let lease = self.id.lease();
+            let mut found = self
+                .rest
+                .handle
+                .locks()
+                .known_claim_of(&self.caller, &claimable, lease)
+                .await;
+            // An upgrade can replace a reader's key during the read. That happens at most once to a
+            // claim.
+            if known.is_some()
+                && resource.kind == ResourceKind::RwLocks
+                && matches!(found, Ok(None))
+            {
+                found = self
+                    .rest
+                    .handle
+                    .locks()
+                    .known_claim_of(&self.caller, &claimable, lease)
+                    .await;
             }
             match (known, found) {
                 (known, Ok(Some(claim))) => self.update_claim(resource, known, claim),
                 (Some(known), Ok(None)) => self.remove_claim(known).await,
                 (None, Ok(None) | Err(node::Error::Rejected(Rejection::PermissionDenied))) => {}
-                (known, Err(error)) if is_limit(&error) => self.mark_as_unknown(&resource, known).await,
+                (known, Err(error)) if is_limit(&error) => {
+                    self.mark_as_unknown(&resource, known).await
+                }
                 (_, Err(error)) => {
                     self.stop();
                     return Err(error);
@@ -443,14 +596,19 @@ impl SessionEvents {
     fn update_claim(&mut self, resource: Resource, known: Option<KnownClaim>, claim: Claim) {
         let now = KnownClaim::of(&resource, &claim);
         if known.as_ref().is_none_or(|known| known.claim != now.claim) {
-            self.frames.push_back(Frame::event(if claim.is_held() { "granted" } else { "queued" }, &now.claim));
+            self.frames.push_back(Frame::event(
+                if claim.is_held() { "granted" } else { "queued" },
+                &now.claim,
+            ));
         }
         self.claims.insert(resource.url(), now);
-        // The keys of a priority election change when a candidate becomes the leader, so it needs no future.
-        let is_followed =
-            claim.places.is_empty() || known.is_some_and(|known| known.token == claim.token && !known.is_unfollowed);
+        // The keys of a priority election change when a candidate becomes the leader, so it needs
+        // no future.
+        let is_followed = claim.places.is_empty()
+            || known.is_some_and(|known| known.token == claim.token && !known.is_unfollowed);
         if !claim.is_held() && !is_followed {
-            let (handle, caller) = (self.rest.handle.clone(), self.caller.identity());
+            let handle = self.rest.handle.clone();
+            let caller = self.caller.identity();
             self.decisions.push(Box::pin(async move {
                 match handle.locks().wait_until_decided(&caller, &claim).await {
                     Ok(()) => Trigger::Decided(resource),
@@ -466,23 +624,42 @@ impl SessionEvents {
         if known.as_ref().is_none_or(|known| known.claim != claim) {
             self.frames.push_back(Frame::event("unknown", &claim));
         }
-        let (token, keys) = known.map_or((Revision::ZERO, Vec::new()), |known| (known.token, known.keys));
-        let present = self.rest.handle.locks().token_of(&self.caller, &resource.claimable(), self.id.lease()).await;
+        let (token, keys) = known.map_or((Revision::ZERO, Vec::new()), |known| {
+            (known.token, known.keys)
+        });
+        let present = self
+            .rest
+            .handle
+            .locks()
+            .token_of(&self.caller, &resource.claimable(), self.id.lease())
+            .await;
         let token = present.unwrap_or(token);
-        self.claims.insert(resource.url(), KnownClaim { claim, token, keys, is_unfollowed: true });
+        self.claims.insert(
+            resource.url(),
+            KnownClaim {
+                claim,
+                token,
+                keys,
+                is_unfollowed: true,
+            },
+        );
         self.retry_later(resource);
     }
 
     /// Reads a known claim again within [`RETRY_PAUSE`].
     fn retry_later(&mut self, resource: &Resource) {
-        let Some(known) = self.claims.get_mut(&resource.url()) else { return };
+        let Some(known) = self.claims.get_mut(&resource.url()) else {
+            return;
+        };
         known.is_unfollowed = true;
         if !std::mem::replace(&mut self.has_retry, true) {
-            self.decisions.push(Box::pin(sleep(RETRY_PAUSE).map(|()| Trigger::Retry)));
+            self.decisions
+                .push(Box::pin(sleep(RETRY_PAUSE).map(|()| Trigger::Retry)));
         }
     }
 
-    /// Sends the end of a claim of a living session. If another client broke the claim, the session has a notice.
+    /// Sends the end of a claim of a living session. If another client broke the claim, the session
+    /// has a notice.
     async fn remove_claim(&mut self, known: KnownClaim) {
         let (reason, detail) = match Notice::find(&self.rest, &self.namespace, self.id).await {
             Some(notice) if known.is_broken_by(&notice) => (LossReason::Broken, notice.reason),
@@ -492,9 +669,20 @@ impl SessionEvents {
     }
 
     fn push_lost(&mut self, known: KnownClaim, reason: LossReason, detail: Option<String>) {
-        let SessionClaim { resource, state, .. } = known.claim;
+        let SessionClaim {
+            resource, state, ..
+        } = known.claim;
         // Clients find the lost holder by its token.
-        let token = (state != SessionClaimState::Queued && known.token != Revision::ZERO).then(|| known.token.get());
-        self.frames.push_back(Frame::event("lost", &LostClaim { resource, token, reason, detail }));
+        let token = (state != SessionClaimState::Queued && known.token != Revision::ZERO)
+            .then(|| known.token.get());
+        self.frames.push_back(Frame::event(
+            "lost",
+            &LostClaim {
+                resource,
+                token,
+                reason,
+                detail,
+            },
+        ));
     }
 }

@@ -23,8 +23,8 @@ use crate::state::Rest;
 /// Maximum number of sessions of one request.
 const SESSIONS_MAX: usize = 1000;
 
-/// Maximum number of sessions that the batches of one tenant renew at a time. All tenants share the queues to the leader, and a batch takes a place
-/// there for each of its sessions.
+/// Maximum number of sessions that the batches of one tenant renew at a time. All tenants share the
+/// queues to the leader, and a batch takes a place there for each of its sessions.
 pub(crate) const RENEWING_MAX: usize = 8_000;
 
 /// Sessions to keep alive.
@@ -84,13 +84,30 @@ pub(crate) async fn keep_alive(
     Json(request): Json<KeepaliveBatch>,
 ) -> Result<Response, Problem> {
     if request.ids.len() > SESSIONS_MAX {
-        return Err(Problem::invalid(format!("ids may have at most {SESSIONS_MAX} entries")));
+        return Err(Problem::invalid(format!(
+            "ids may have at most {SESSIONS_MAX} entries"
+        )));
     }
-    let ids: Vec<SessionId> = request.ids.iter().map(|id| SessionId::parse(id)).collect::<Result<_, _>>()?;
+    let ids: Vec<SessionId> = request
+        .ids
+        .iter()
+        .map(|id| SessionId::parse(id))
+        .collect::<Result<_, _>>()?;
     let places = rest.batch_renewals.of(caller.tenant().as_bytes());
-    let _places = places.acquire_many(u32::try_from(ids.len()).expect("a batch is small")).await;
-    let results = try_join_all(ids.into_iter().map(|id| keep_one_alive(&rest, &caller, &namespace, id))).await?;
-    Ok(reply(StatusCode::OK, rest.handle.revision(), [], &KeepaliveResults { results }))
+    let _places = places
+        .acquire_many(u32::try_from(ids.len()).expect("a batch is small"))
+        .await;
+    let results = try_join_all(
+        ids.into_iter()
+            .map(|id| keep_one_alive(&rest, &caller, &namespace, id)),
+    )
+    .await?;
+    Ok(reply(
+        StatusCode::OK,
+        rest.handle.revision(),
+        [],
+        &KeepaliveResults { results },
+    ))
 }
 
 /// Renews a session of `namespace`, if the caller has the permission.
@@ -101,17 +118,33 @@ async fn keep_one_alive(
     id: SessionId,
 ) -> Result<KeepaliveResult, Problem> {
     let renewed = async {
-        match rest.handle.sessions().find_own(caller, id.lease(), &namespace.session_record(id)).await? {
-            Some(_) => rest.handle.leases().keep_alive_for(caller, id.lease()).await,
+        match rest
+            .handle
+            .sessions()
+            .find_own(caller, id.lease(), &namespace.session_record(id))
+            .await?
+        {
+            Some(_) => {
+                rest.handle
+                    .leases()
+                    .keep_alive_for(caller, id.lease())
+                    .await
+            }
             None => Ok(None),
         }
     };
     let (state, ttl) = match renewed.await {
         Ok(Some(ttl)) => (KeepaliveState::Alive, Lifetime::of_ttl(ttl).ttl),
         // Sessions that the caller may not renew do not exist for it.
-        Ok(None) | Err(Error::Rejected(Rejection::PermissionDenied)) => (KeepaliveState::NotFound, None),
+        Ok(None) | Err(Error::Rejected(Rejection::PermissionDenied)) => {
+            (KeepaliveState::NotFound, None)
+        }
         Err(error @ Error::Rejected(_)) => return Err(Problem::of_read(error)),
         Err(_unavailable) => (KeepaliveState::Unknown, None),
     };
-    Ok(KeepaliveResult { id: id.to_string(), state, ttl })
+    Ok(KeepaliveResult {
+        id: id.to_string(),
+        state,
+        ttl,
+    })
 }

@@ -1,5 +1,5 @@
-//! Lists of the sessions of a namespace, from their records. A lease that was granted over the etcd API has no record, so only a request for its id
-//! shows it.
+//! Lists of the sessions of a namespace, from their records. A lease that was granted over the etcd
+//! API has no record, so only a request for its id shows it.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -23,8 +23,9 @@ use crate::state::Rest;
 /// Maximum number of ids in one request.
 const IDS_MAX: usize = 100;
 
-/// Lists the open sessions of the namespace in the order of their ids. With `ids` it lists only these sessions, with their remaining lifetimes. Ended
-/// sessions are missing then, and leases of etcd clients are included.
+/// Lists the open sessions of the namespace in the order of their ids. With `ids` it lists only
+/// these sessions, with their remaining lifetimes. Ended sessions are missing then, and leases of
+/// etcd clients are included.
 #[utoipa::path(
     get,
     path = "/sessions",
@@ -51,55 +52,135 @@ pub(crate) async fn list(
     }
     let prefix = namespace.session_records();
     let page = Page::of(&mut query, &prefix)?;
-    let filter = Filter { name: query.text("name")?, label: query.text("label")? };
+    let filter = Filter {
+        name: query.text("name")?,
+        label: query.text("label")?,
+    };
     query.finish()?;
     let range = match &page.from {
         None => KeyRange::prefix(prefix.clone()),
         Some(place) => after(&prefix, &place.after),
     };
-    let request = RangeRequest::new(range).with_limit(page.limit).at(page.revision());
-    let read = rest.handle.first_of_range(&caller, request).await.map_err(|error| page.problem(error))?;
-    let revision = page.from.as_ref().map_or(read.revision, |place| place.revision);
-    let last = read.kvs.last().filter(|_| read.more).map(|kv| kv.key.clone());
-    let next_page_token = last.map(|last| PageToken { revision, prefix: prefix.clone(), after: last }.encode());
-    let sessions = read.kvs.iter().filter_map(|kv| session_of(&rest, &prefix, kv, revision));
+    let request = RangeRequest::new(range)
+        .with_limit(page.limit)
+        .at(page.revision());
+    let read = rest
+        .handle
+        .first_of_range(&caller, request)
+        .await
+        .map_err(|error| page.problem(error))?;
+    let revision = page
+        .from
+        .as_ref()
+        .map_or(read.revision, |place| place.revision);
+    let last = read
+        .kvs
+        .last()
+        .filter(|_| read.more)
+        .map(|kv| kv.key.clone());
+    let next_page_token = last.map(|last| {
+        PageToken {
+            revision,
+            prefix: prefix.clone(),
+            after: last,
+        }
+        .encode()
+    });
+    let sessions = read
+        .kvs
+        .iter()
+        .filter_map(|kv| session_of(&rest, &prefix, kv, revision));
     let items: Vec<Session> = sessions.filter(|session| filter.lets(session)).collect();
-    Ok(reply(StatusCode::OK, revision, [], &Listing { items, next_page_token, revision: revision.get() }))
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [],
+        &Listing {
+            items,
+            next_page_token,
+            revision: revision.get(),
+        },
+    ))
 }
 
 /// Lists the sessions with these ids, and their remaining lifetimes.
-async fn show_some(rest: &Rest, caller: &Identity, namespace: &Namespace, ids: &str) -> Result<Response, Problem> {
-    let ids: Vec<SessionId> = ids.split(',').take(IDS_MAX + 1).map(SessionId::parse).collect::<Result<_, _>>()?;
+async fn show_some(
+    rest: &Rest,
+    caller: &Identity,
+    namespace: &Namespace,
+    ids: &str,
+) -> Result<Response, Problem> {
+    let ids: Vec<SessionId> = ids
+        .split(',')
+        .take(IDS_MAX + 1)
+        .map(SessionId::parse)
+        .collect::<Result<_, _>>()?;
     if ids.len() > IDS_MAX {
-        return Err(Problem::invalid(format!("ids may have at most {IDS_MAX} entries")));
+        return Err(Problem::invalid(format!(
+            "ids may have at most {IDS_MAX} entries"
+        )));
     }
-    let (auth, records) = (rest.handle.auth(), KeyRange::prefix(namespace.session_records()));
-    auth.with_catch_up(caller, || auth.permit_read(caller, &records)).await.map_err(Problem::of_read)?;
+    let auth = rest.handle.auth();
+    let records = KeyRange::prefix(namespace.session_records());
+    auth.with_catch_up(caller, || auth.permit_read(caller, &records))
+        .await
+        .map_err(Problem::of_read)?;
     // A member that is behind would omit an open session, as if it had ended.
-    rest.handle.confirm_reads().await.map_err(Problem::of_read)?;
+    rest.handle
+        .confirm_reads()
+        .await
+        .map_err(Problem::of_read)?;
     let leases: Vec<LeaseId> = ids.iter().map(|id| id.lease()).collect();
     let lifetimes = lifetimes(rest, caller, &leases).await;
     // The roles may have changed during the wait.
-    auth.permit_read(caller, &records).map_err(Problem::of_read)?;
+    auth.permit_read(caller, &records)
+        .map_err(Problem::of_read)?;
     let revision = rest.handle.revision();
     let mut items = Vec::new();
     for (at, id) in ids.into_iter().enumerate() {
-        let life = lifetimes.as_ref().map(|lifetimes| lifetimes.get(at).copied().flatten());
+        let life = lifetimes
+            .as_ref()
+            .map(|lifetimes| lifetimes.get(at).copied().flatten());
         // Without an answer of the leader, a session counts as alive if this member has its lease.
         let ttl = rest.handle.leases().ttl_for(caller, id.lease());
-        let Some(ttl) = ttl.filter(|_| life != Some(None) && is_of(rest, namespace, id)) else { continue };
-        let record = rest.at(caller, revision).key(namespace.session_record(id)).await.map_err(Problem::of_read)?;
-        let record = record.filter(|kv| kv.lease == id.lease()).map(|kv| SessionRecord::of(&kv));
-        let session = Session::of(rest, id, record.unwrap_or_default(), Lifetime::of_ttl(ttl), revision);
-        items.push(Session { expires_in: life.flatten().map(remaining), ..session });
+        let Some(ttl) = ttl.filter(|_| life != Some(None) && is_of(rest, namespace, id)) else {
+            continue;
+        };
+        let record = rest
+            .at(caller, revision)
+            .key(namespace.session_record(id))
+            .await
+            .map_err(Problem::of_read)?;
+        let record = record
+            .filter(|kv| kv.lease == id.lease())
+            .map(|kv| SessionRecord::of(&kv));
+        let session = Session::of(
+            rest,
+            id,
+            record.unwrap_or_default(),
+            Lifetime::of_ttl(ttl),
+            revision,
+        );
+        items.push(Session {
+            expires_in: life.flatten().map(remaining),
+            ..session
+        });
     }
-    let listing = Listing { items, next_page_token: None, revision: revision.get() };
+    let listing = Listing {
+        items,
+        next_page_token: None,
+        revision: revision.get(),
+    };
     Ok(reply(StatusCode::OK, revision, [], &listing))
 }
 
 /// Whether a lease has keys in the namespace, such as the record of a session.
 fn is_of(rest: &Rest, namespace: &Namespace, id: SessionId) -> bool {
-    let prefix = if namespace.is_verbatim() { Bytes::new() } else { namespace.keys() };
+    let prefix = if namespace.is_verbatim() {
+        Bytes::new()
+    } else {
+        namespace.keys()
+    };
     rest.handle.leases().has_key_below(id.lease(), &prefix)
 }
 
@@ -116,13 +197,29 @@ impl Filter {
             Some((label, value)) => session.labels.get(label).is_some_and(|own| own == value),
             None => session.labels.contains_key(wanted),
         };
-        self.name.as_ref().is_none_or(|name| session.name.as_ref() == Some(name)) && self.label.as_ref().is_none_or(has)
+        self.name
+            .as_ref()
+            .is_none_or(|name| session.name.as_ref() == Some(name))
+            && self.label.as_ref().is_none_or(has)
     }
 }
 
 /// The session with the record `kv`; `None` if the key is not the record of a session.
-pub(crate) fn session_of(rest: &Rest, prefix: &Bytes, kv: &KeyValue, revision: Revision) -> Option<Session> {
+pub(crate) fn session_of(
+    rest: &Rest,
+    prefix: &Bytes,
+    kv: &KeyValue,
+    revision: Revision,
+) -> Option<Session> {
     let id = std::str::from_utf8(kv.key.strip_prefix(prefix.as_ref())?).ok()?;
-    let id = SessionId::parse(id).ok().filter(|id| id.lease() == kv.lease)?;
-    Some(Session::of(rest, id, SessionRecord::of(kv), Lifetime::of_key(rest, kv), revision))
+    let id = SessionId::parse(id)
+        .ok()
+        .filter(|id| id.lease() == kv.lease)?;
+    Some(Session::of(
+        rest,
+        id,
+        SessionRecord::of(kv),
+        Lifetime::of_key(rest, kv),
+        revision,
+    ))
 }

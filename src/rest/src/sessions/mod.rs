@@ -1,7 +1,8 @@
 //! Sessions. A session is an etcd lease with a record. Its claims end with it.
 //!
-//! The record is a key on the session's own lease, so both begin and end in one revision. The key of the record contains the namespace of the
-//! session. A lease without a record is not a session, and a session exists only under the path of its own namespace.
+//! The record is a key on the session's own lease, so both begin and end in one revision. The key
+//! of the record contains the namespace of the session. A lease without a record is not a session,
+//! and a session exists only under the path of its own namespace.
 
 pub(crate) mod claims;
 pub(crate) mod events;
@@ -65,7 +66,8 @@ pub(crate) struct Session {
     /// Id of its etcd lease, as a decimal number.
     #[schema(examples("7587862094720508455"))]
     pub(crate) lease_id: String,
-    /// Time until it expires without another keepalive, in whole seconds. In lists only with the parameter `ids`; absent if no leader answers.
+    /// Time until it expires without another keepalive, in whole seconds. In lists only with the
+    /// parameter `ids`; absent if no leader answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expires_in: Option<Span>,
     /// Store revision of this answer.
@@ -87,13 +89,20 @@ pub(crate) struct SessionState {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({}))]
 pub(crate) struct KeepaliveRequest {
-    /// New TTL, within the bounds for a new session. Without it the TTL stays as it is. Only the owner of the session and root can change it.
+    /// New TTL, within the bounds for a new session. Without it the TTL stays as it is. Only the
+    /// owner of the session and root can change it.
     pub(crate) ttl: Option<Span>,
 }
 
 impl Session {
     /// The session with this record.
-    pub(crate) fn of(rest: &Rest, id: SessionId, record: SessionRecord, life: Lifetime, revision: Revision) -> Self {
+    pub(crate) fn of(
+        rest: &Rest,
+        id: SessionId,
+        record: SessionRecord,
+        life: Lifetime,
+        revision: Revision,
+    ) -> Self {
         let seconds = |seconds| Span::from(Duration::from_secs(seconds));
         Self {
             id: id.to_string(),
@@ -127,15 +136,32 @@ pub(crate) async fn create(
     Idempotent(rest, Json(request)): Idempotent<Json<SessionRequest>>,
 ) -> Result<Response, Problem> {
     let (ttl, record) = request.check(&namespace)?;
-    let opening = rest.handle.sessions().open(caller.0, None, ttl, namespace.session_records(), record.write());
+    let opening = rest.handle.sessions().open(
+        caller.0,
+        None,
+        ttl,
+        namespace.session_records(),
+        record.write(),
+    );
     let opened = opening.await.map_err(Problem::of_write)?;
     let id = SessionId::of(opened.lease);
     if !opened.is_new {
         return Err(conflict(id));
     }
     let location = format!("{}/sessions/{id}", url::of_namespace(&namespace));
-    let session = Session::of(&rest, id, record, Lifetime::of_ttl(opened.ttl), opened.revision);
-    Ok(reply(StatusCode::CREATED, opened.revision, [(LOCATION, location)], &session))
+    let session = Session::of(
+        &rest,
+        id,
+        record,
+        Lifetime::of_ttl(opened.ttl),
+        opened.revision,
+    );
+    Ok(reply(
+        StatusCode::CREATED,
+        opened.revision,
+        [(LOCATION, location)],
+        &session,
+    ))
 }
 
 /// Opens a session. The client chooses its id. A repetition is safe.
@@ -154,24 +180,51 @@ pub(crate) async fn create(
 )]
 pub(crate) async fn open(
     State(rest): State<Rest>,
-    Call(caller, SessionPath { namespace, session: id }): Call<SessionPath>,
+    Call(
+        caller,
+        SessionPath {
+            namespace,
+            session: id,
+        },
+    ): Call<SessionPath>,
     Json(request): Json<SessionRequest>,
 ) -> Result<Response, Problem> {
     let (ttl, record) = request.check(&namespace)?;
-    let (prefix, lease) = (namespace.session_records(), id.lease());
-    let opening = rest.handle.sessions().open(caller.identity(), Some(lease), ttl, prefix, record.write());
+    let prefix = namespace.session_records();
+    let lease = id.lease();
+    let opening =
+        rest.handle
+            .sessions()
+            .open(caller.identity(), Some(lease), ttl, prefix, record.write());
     let opened = opening.await.map_err(Problem::of_write)?;
-    let status = if opened.is_new { StatusCode::CREATED } else { StatusCode::OK };
+    let status = if opened.is_new {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
+    };
     if !opened.is_new {
-        let known = find_record(&rest, &caller, &namespace, id).await.map_err(Problem::of_read)?;
+        let known = find_record(&rest, &caller, &namespace, id)
+            .await
+            .map_err(Problem::of_read)?;
         let granted = ttl.max(rest.handle.config().lease_ttl_min());
-        let is_owner = |owner: &str| caller.user.is_empty() || owner.is_empty() || caller.owns(owner);
-        let is_own = rest.handle.leases().info(lease).is_some_and(|info| is_owner(&info.owner));
+        let is_owner =
+            |owner: &str| caller.user.is_empty() || owner.is_empty() || caller.owns(owner);
+        let is_own = rest
+            .handle
+            .leases()
+            .info(lease)
+            .is_some_and(|info| is_owner(&info.owner));
         if !is_own || opened.ttl != granted || known.as_ref() != Some(&record) {
             return Err(conflict(id));
         }
     }
-    let session = Session::of(&rest, id, record, Lifetime::of_ttl(opened.ttl), opened.revision);
+    let session = Session::of(
+        &rest,
+        id,
+        record,
+        Lifetime::of_ttl(opened.ttl),
+        opened.revision,
+    );
     Ok(reply(status, opened.revision, [], &session))
 }
 
@@ -196,14 +249,34 @@ fn conflict(id: SessionId) -> Problem {
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
-    Call(caller, SessionPath { namespace, session: id }): Call<SessionPath>,
+    Call(
+        caller,
+        SessionPath {
+            namespace,
+            session: id,
+        },
+    ): Call<SessionPath>,
 ) -> Result<Response, Problem> {
-    let kv = rest.handle.sessions().record(&caller, id.lease(), namespace.session_record(id)).await;
+    let kv = rest
+        .handle
+        .sessions()
+        .record(&caller, id.lease(), namespace.session_record(id))
+        .await;
     let kv = kv.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
-    let (revision, life) = (rest.handle.revision(), Lifetime::of_key(&rest, &kv));
-    let (expires_in, claims) = tokio::join!(expires_in(&rest, &kv), claims_of(rest.latest(&caller), &namespace, id));
-    let session = Session { expires_in, ..Session::of(&rest, id, SessionRecord::of(&kv), life, revision) };
-    let state = SessionState { session, claims: claims.map_err(Problem::of_read)? };
+    let revision = rest.handle.revision();
+    let life = Lifetime::of_key(&rest, &kv);
+    let (expires_in, claims) = tokio::join!(
+        expires_in(&rest, &kv),
+        claims_of(rest.latest(&caller), &namespace, id)
+    );
+    let session = Session {
+        expires_in,
+        ..Session::of(&rest, id, SessionRecord::of(&kv), life, revision)
+    };
+    let state = SessionState {
+        session,
+        claims: claims.map_err(Problem::of_read)?,
+    };
     Ok(reply(StatusCode::OK, revision, [], &state))
 }
 
@@ -222,23 +295,55 @@ pub(crate) async fn show(
 )]
 pub(crate) async fn keep_alive(
     State(rest): State<Rest>,
-    Call(caller, SessionPath { namespace, session: id }): Call<SessionPath>,
+    Call(
+        caller,
+        SessionPath {
+            namespace,
+            session: id,
+        },
+    ): Call<SessionPath>,
     Json(request): Json<KeepaliveRequest>,
 ) -> Result<Response, Problem> {
-    let ttl = request.ttl.map(ttl_seconds).transpose()?.map(|ttl| ttl.max(rest.handle.config().lease_ttl_min()));
-    let info = rest.handle.sessions().find_own(&caller, id.lease(), &namespace.session_record(id)).await;
-    let info = info.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
+    let ttl = request
+        .ttl
+        .map(ttl_seconds)
+        .transpose()?
+        .map(|ttl| ttl.max(rest.handle.config().lease_ttl_min()));
+    let info = rest
+        .handle
+        .sessions()
+        .find_own(&caller, id.lease(), &namespace.session_record(id))
+        .await;
+    let info = info
+        .map_err(Problem::of_read)?
+        .ok_or_else(|| not_found(id))?;
     if let Some(ttl) = ttl.filter(|ttl| *ttl != info.ttl) {
-        rest.handle.leases().change_ttl(caller.identity(), id.lease(), ttl).await.map_err(|error| match error {
-            Error::Rejected(Rejection::PermissionDenied) if !caller.owns(&info.owner) => {
-                Problem::denied_because("only the owner of a session and root can change its TTL")
-            }
-            error => Problem::of_write(error),
-        })?;
+        rest.handle
+            .leases()
+            .change_ttl(caller.identity(), id.lease(), ttl)
+            .await
+            .map_err(|error| match error {
+                Error::Rejected(Rejection::PermissionDenied) if !caller.owns(&info.owner) => {
+                    Problem::denied_because(
+                        "only the owner of a session and root can change its TTL",
+                    )
+                }
+                error => Problem::of_write(error),
+            })?;
     }
-    let renewed = rest.handle.leases().keep_alive_for(&caller, id.lease()).await.map_err(Problem::of_write)?;
+    let renewed = rest
+        .handle
+        .leases()
+        .keep_alive_for(&caller, id.lease())
+        .await
+        .map_err(Problem::of_write)?;
     let ttl = renewed.ok_or_else(|| not_found(id))?;
-    Ok(reply(StatusCode::OK, rest.handle.revision(), [], &Lifetime::of_ttl(ttl)))
+    Ok(reply(
+        StatusCode::OK,
+        rest.handle.revision(),
+        [],
+        &Lifetime::of_ttl(ttl),
+    ))
 }
 
 /// Closes a session, and deletes all its claims and keys in one revision. A repetition is safe.
@@ -255,16 +360,32 @@ pub(crate) async fn keep_alive(
 )]
 pub(crate) async fn close(
     State(rest): State<Rest>,
-    Call(caller, SessionPath { namespace, session: id }): Call<SessionPath>,
+    Call(
+        caller,
+        SessionPath {
+            namespace,
+            session: id,
+        },
+    ): Call<SessionPath>,
 ) -> Result<Response, Problem> {
-    let found = rest.handle.sessions().find_to_close(&caller, id.lease(), &namespace.session_record(id)).await;
+    let found = rest
+        .handle
+        .sessions()
+        .find_to_close(&caller, id.lease(), &namespace.session_record(id))
+        .await;
     let found = found.map_err(Problem::of_read)?;
     if found.is_none() {
         let is_another = rest.handle.leases().exists(id.lease());
-        return if is_another { Err(not_found(id)) } else { Ok(StatusCode::NO_CONTENT.into_response()) };
+        return if is_another {
+            Err(not_found(id))
+        } else {
+            Ok(StatusCode::NO_CONTENT.into_response())
+        };
     }
     match rest.handle.leases().revoke(caller.0, id.lease()).await {
-        Ok(_) | Err(Error::Rejected(Rejection::LeaseNotFound)) => Ok(StatusCode::NO_CONTENT.into_response()),
+        Ok(_) | Err(Error::Rejected(Rejection::LeaseNotFound)) => {
+            Ok(StatusCode::NO_CONTENT.into_response())
+        }
         Err(error) => Err(Problem::of_write(error)),
     }
 }
@@ -281,6 +402,10 @@ pub(crate) async fn find_record(
     namespace: &Namespace,
     id: SessionId,
 ) -> Result<Option<SessionRecord>, Error> {
-    let record = rest.handle.sessions().record(caller, id.lease(), namespace.session_record(id)).await?;
+    let record = rest
+        .handle
+        .sessions()
+        .record(caller, id.lease(), namespace.session_record(id))
+        .await?;
     Ok(record.as_ref().map(SessionRecord::of))
 }

@@ -1,5 +1,5 @@
-//! Notices to a session about its claims. A notice is a key on the session's lease, one for each session and namespace. The session's streams follow
-//! it, and it ends with the session.
+//! Notices to a session about its claims. A notice is a key on the session's lease, one for each
+//! session and namespace. The session's streams follow it, and it ends with the session.
 
 use model::Identity;
 use recipes::RecordBound;
@@ -38,8 +38,13 @@ pub(crate) enum NoticeKind {
 impl Notice {
     /// The notice as it is stored for `session`.
     pub(crate) fn stored(&self, namespace: &Namespace, session: SessionId) -> recipes::Notice {
-        let value = serde_json::to_vec(self).expect("texts are always JSON").into();
-        recipes::Notice { key: namespace.notice_key(session), value }
+        let value = serde_json::to_vec(self)
+            .expect("texts are always JSON")
+            .into();
+        recipes::Notice {
+            key: namespace.notice_key(session),
+            value,
+        }
     }
 
     /// Parses a stored notice; `None` for values of other clients.
@@ -47,9 +52,18 @@ impl Notice {
         RecordBound::SMALL.read(value)
     }
 
-    /// The last notice to the session. The member reads it with its own rights, so show it only to a client that may read the claim.
-    pub(crate) async fn find(rest: &Rest, namespace: &Namespace, session: SessionId) -> Option<Self> {
-        let kv = rest.latest(&Identity::cluster()).key(namespace.notice_key(session)).await.ok()??;
+    /// The last notice to the session. The member reads it with its own rights, so show it only to
+    /// a client that may read the claim.
+    pub(crate) async fn find(
+        rest: &Rest,
+        namespace: &Namespace,
+        session: SessionId,
+    ) -> Option<Self> {
+        let kv = rest
+            .latest(&Identity::cluster())
+            .key(namespace.notice_key(session))
+            .await
+            .ok()??;
         // Any writer of the namespace can write this key without the lease.
         Self::read(&kv.value).filter(|_| kv.lease == session.lease())
     }

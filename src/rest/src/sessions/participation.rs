@@ -1,7 +1,9 @@
-//! Requests that take part in something with a session: a claim on a lock, a candidacy, a party of a barrier, a member of a group.
+//! Requests that take part in something with a session: a claim on a lock, a candidacy, a party of
+//! a barrier, a member of a group.
 //!
-//! Each of them has two forms. A PUT names an open session. A POST opens a session in the same step, and may have an `Idempotency-Key`. Both
-//! extractors make the same [`Participation`], so that one function serves both.
+//! Each of them has two forms. A PUT names an open session. A POST opens a session in the same
+//! step, and may have an `Idempotency-Key`. Both extractors make the same [`Participation`], so
+//! that one function serves both.
 
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use node::SessionRequest as OwnerSession;
@@ -49,7 +51,13 @@ where
             Idempotent::<Json<B>>::from_request(Request::from_parts(parts, body), rest).await?;
         let (session, body) = body.split();
         let session = session.with_claim(&resource.namespace)?;
-        Ok(Self(Participation { rest, caller, resource, session, body }))
+        Ok(Self(Participation {
+            rest,
+            caller,
+            resource,
+            session,
+            body,
+        }))
     }
 }
 
@@ -62,9 +70,16 @@ where
     async fn from_request(request: Request, rest: &Rest) -> Result<Self, Problem> {
         let (mut parts, body) = request.into_parts();
         let Guarded(rest) = Guarded::from_request_parts(&mut parts, rest).await?;
-        let Call(caller, MemberPath { resource, session }) = Call::from_request_parts(&mut parts, &rest).await?;
+        let Call(caller, MemberPath { resource, session }) =
+            Call::from_request_parts(&mut parts, &rest).await?;
         let Json(body) = Json::<B>::from_request(Request::from_parts(parts, body), &rest).await?;
         let session = open_session(&rest, &resource.namespace, session).await?;
-        Ok(Self(Participation { rest, caller, resource, session, body }))
+        Ok(Self(Participation {
+            rest,
+            caller,
+            resource,
+            session,
+            body,
+        }))
     }
 }

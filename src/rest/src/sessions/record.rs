@@ -30,7 +30,8 @@ pub(crate) struct Lifetime {
     /// Recommended interval of keepalives.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) keepalive_interval: Option<Span>,
-    /// Time after which the client must consider the session lost, counted from the moment when it *sent* its last answered keepalive.
+    /// Time after which the client must consider the session lost, counted from the moment when it
+    /// *sent* its last answered keepalive.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_deadline: Option<Span>,
 }
@@ -57,26 +58,38 @@ impl SessionRecord {
         if recipes::has_own_settings(kv) {
             record
         } else {
-            Self { disconnect_grace_s: None, lock_delay: None, ..record }
+            Self {
+                disconnect_grace_s: None,
+                lock_delay: None,
+                ..record
+            }
         }
     }
 
     /// Parses a stored record. A foreign value is an empty record.
     pub(crate) fn read(value: &[u8]) -> Self {
         // An answer can repeat the name for each of thousands of claims.
-        let fits = |record: &Self| record.name.as_ref().is_none_or(|name| name.len() <= TEXT_BYTES_MAX);
+        let fits = |record: &Self| {
+            record
+                .name
+                .as_ref()
+                .is_none_or(|name| name.len() <= TEXT_BYTES_MAX)
+        };
         SESSION_BOUND.read(value).filter(fits).unwrap_or_default()
     }
 
     /// The value to store.
     pub(crate) fn write(&self) -> Bytes {
-        serde_json::to_vec(self).expect("a record of texts is always JSON").into()
+        serde_json::to_vec(self)
+            .expect("a record of texts is always JSON")
+            .into()
     }
 }
 
 impl Lifetime {
-    /// The lifetime for a TTL in seconds. A client that loses two keepalives in a row still sends the third one in time. It gives the session up a
-    /// third of the TTL before the server does, as a reserve for slow messages and for clocks with different speeds.
+    /// The lifetime for a TTL in seconds. A client that loses two keepalives in a row still sends
+    /// the third one in time. It gives the session up a third of the TTL before the server does, as
+    /// a reserve for slow messages and for clocks with different speeds.
     pub(crate) fn of_ttl(seconds: i64) -> Self {
         let ttl = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
         let third = Duration::from_millis(ttl.as_secs().saturating_mul(1000) / 3);
@@ -87,28 +100,54 @@ impl Lifetime {
         }
     }
 
-    /// The lifetime of a session whose id comes from a path or from the name of a key. It is empty if the caller may not read it.
+    /// The lifetime of a session whose id comes from a path or from the name of a key. It is empty
+    /// if the caller may not read it.
     pub(crate) fn of_named(rest: &Rest, caller: &Identity, lease: LeaseId) -> Self {
-        rest.handle.leases().ttl_for(caller, lease).map(Self::of_ttl).unwrap_or_default()
+        rest.handle
+            .leases()
+            .ttl_for(caller, lease)
+            .map(Self::of_ttl)
+            .unwrap_or_default()
     }
 
-    /// The lifetime of the session of a key that the caller may read or use. It is empty if the key has left the session.
+    /// The lifetime of the session of a key that the caller may read or use. It is empty if the key
+    /// has left the session.
     pub(crate) fn of_key(rest: &Rest, kv: &KeyValue) -> Self {
-        rest.handle.leases().ttl_of_key(kv).map(Self::of_ttl).unwrap_or_default()
+        rest.handle
+            .leases()
+            .ttl_of_key(kv)
+            .map(Self::of_ttl)
+            .unwrap_or_default()
     }
 }
 
-/// Time until the session of a key expires, if the leader answers in time. The caller must have the right to read or use the key.
+/// Time until the session of a key expires, if the leader answers in time. The caller must have the
+/// right to read or use the key.
 ///
-/// It waits for the leader, and thousands of requests can wait together. So call it before you copy a large value into a document.
+/// It waits for the leader, and thousands of requests can wait together. So call it before you copy
+/// a large value into a document.
 pub(crate) async fn expires_in(rest: &Rest, kv: &KeyValue) -> Option<Span> {
-    timeout(LIFE_DEADLINE, rest.handle.leases().life_of_key(kv)).await.ok()?.ok()?.map(remaining)
+    timeout(LIFE_DEADLINE, rest.handle.leases().life_of_key(kv))
+        .await
+        .ok()?
+        .ok()?
+        .map(remaining)
 }
 
-/// Lifetimes of sessions in the order of `leases`, if the leader answers in time. A lifetime is `None` if its session has ended, or if the
-/// caller may not read it.
-pub(crate) async fn lifetimes(rest: &Rest, caller: &Identity, leases: &[LeaseId]) -> Option<Vec<Option<LeaseLife>>> {
-    timeout(LIFE_DEADLINE, rest.handle.leases().lives_for(caller, leases)).await.ok()?.ok()
+/// Lifetimes of sessions in the order of `leases`, if the leader answers in time. A lifetime is
+/// `None` if its session has ended, or if the caller may not read it.
+pub(crate) async fn lifetimes(
+    rest: &Rest,
+    caller: &Identity,
+    leases: &[LeaseId],
+) -> Option<Vec<Option<LeaseLife>>> {
+    timeout(
+        LIFE_DEADLINE,
+        rest.handle.leases().lives_for(caller, leases),
+    )
+    .await
+    .ok()?
+    .ok()
 }
 
 /// Remaining lifetime of a session.
@@ -131,15 +170,32 @@ mod tests {
 
     #[test]
     fn a_rewritten_record_has_no_grace() {
-        let value = SessionRecord { disconnect_grace_s: Some(0), ..SessionRecord::default() }.write();
-        let of = |version| SessionRecord::of(&KeyValue { version, value: value.clone(), ..KeyValue::default() });
-        assert_eq!([1, 2].map(|version| of(version).disconnect_grace_s), [Some(0), None]);
+        let value = SessionRecord {
+            disconnect_grace_s: Some(0),
+            ..SessionRecord::default()
+        }
+        .write();
+        let of = |version| {
+            SessionRecord::of(&KeyValue {
+                version,
+                value: value.clone(),
+                ..KeyValue::default()
+            })
+        };
+        assert_eq!(
+            [1, 2].map(|version| of(version).disconnect_grace_s),
+            [Some(0), None]
+        );
     }
 
     #[test]
     fn a_record_reads_back_and_foreign_values_are_empty_records() {
         let labels = BTreeMap::from([("b".to_owned(), "c".to_owned())]);
-        let record = SessionRecord { name: Some("a".to_owned()), labels, ..SessionRecord::default() };
+        let record = SessionRecord {
+            name: Some("a".to_owned()),
+            labels,
+            ..SessionRecord::default()
+        };
         assert_eq!(SessionRecord::read(&record.write()), record);
         for value in [&b""[..], b"\xff", b"[]", br#"{"name":7}"#] {
             assert_eq!(SessionRecord::read(value), SessionRecord::default());

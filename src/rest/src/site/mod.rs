@@ -1,15 +1,15 @@
-//! Pages for browsers: the start page, the console, and the description of the API. The pages about problems are in
-//! `problem/pages.rs`.
+//! Pages for browsers: the start page, the console, and the description of the API. The pages about
+//! problems are in `problem/pages.rs`.
 //!
-//! All files are part of the binary, and a page contacts only the member. Links are relative, so that the pages also
-//! work behind a proxy that adds a path.
+//! All files are part of the binary, and a page contacts only the member. Links are relative, so
+//! that the pages also work behind a proxy that adds a path.
 
 use api::{Secured, authority};
 use axum::Router;
 use axum::extract::Request;
 use axum::http::header::{
-    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH, LOCATION, REFERRER_POLICY,
-    X_CONTENT_TYPE_OPTIONS,
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH, LOCATION,
+    REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::IntoResponse;
@@ -20,10 +20,17 @@ use crate::state::Rest;
 
 const LANDING: &str = include_str!("landing.html");
 
-/// The description of the API in two versions of OpenAPI. Tests in `openapi/` compare both with the handlers.
+/// The description of the API in two versions of OpenAPI. Tests in `openapi/` compare both with the
+/// handlers.
 const DESCRIPTIONS: [(&str, &str); 2] = [
-    ("/openapi.json", include_str!("../../../../openapi/openapi.json")),
-    ("/openapi-3.2.json", include_str!("../../../../openapi/openapi-3.2.json")),
+    (
+        "/openapi.json",
+        include_str!("../../../../openapi/openapi.json"),
+    ),
+    (
+        "/openapi-3.2.json",
+        include_str!("../../../../openapi/openapi-3.2.json"),
+    ),
 ];
 
 macro_rules! files {
@@ -62,8 +69,8 @@ const FILES: [(&str, &str); 26] = files![
 
 pub(crate) const HTML: &str = "text/html; charset=utf-8";
 
-/// The content security policy: a page may only contact the member that served it. Pages show data that other clients
-/// have stored. So the policy forbids inline scripts and framing.
+/// The content security policy: a page may only contact the member that served it. Pages show data
+/// that other clients have stored. So the policy forbids inline scripts and framing.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
@@ -71,17 +78,26 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 pub(crate) fn routes() -> Router<Rest> {
     let pages = Router::new()
         .route("/", get(landing))
-        .route("/console", file(HTML, include_str!("../../console/index.html")))
+        .route(
+            "/console",
+            file(HTML, include_str!("../../console/index.html")),
+        )
         // Relative links of the page would not work with the slash.
         .route("/console/", get(|| redirect_to("../console")))
         .route("/docs", get(|| redirect_to("console#//reference")))
         .route("/docs/", get(|| redirect_to("../console#//reference")));
     let pages = FILES.into_iter().fold(pages, |pages, (path, text)| {
         let is_style = path.ends_with(".css");
-        let media_type = if is_style { "text/css; charset=utf-8" } else { "text/javascript; charset=utf-8" };
+        let media_type = if is_style {
+            "text/css; charset=utf-8"
+        } else {
+            "text/javascript; charset=utf-8"
+        };
         pages.route(path, file(media_type, text))
     });
-    DESCRIPTIONS.into_iter().fold(pages, |pages, (path, text)| pages.route(path, file("application/json", text)))
+    DESCRIPTIONS.into_iter().fold(pages, |pages, (path, text)| {
+        pages.route(path, file("application/json", text))
+    })
 }
 
 /// The headers of every page.
@@ -101,7 +117,11 @@ fn file(media_type: &'static str, text: &'static str) -> MethodRouter<Rest> {
     get(move |asked: HeaderMap| async move {
         let known = asked.get(IF_NONE_MATCH).and_then(|tags| tags.to_str().ok());
         let is_known = known.is_some_and(|tags| tags.contains(&tag));
-        let (status, text) = if is_known { (StatusCode::NOT_MODIFIED, "") } else { (StatusCode::OK, text) };
+        let (status, text) = if is_known {
+            (StatusCode::NOT_MODIFIED, "")
+        } else {
+            (StatusCode::OK, text)
+        };
         (status, headers(media_type), [(ETAG, tag)], text)
     })
 }
@@ -109,7 +129,10 @@ fn file(media_type: &'static str, text: &'static str) -> MethodRouter<Rest> {
 /// The ETag of a content.
 pub(crate) fn tag_of(content: impl AsRef<[u8]>) -> String {
     let digest = Sha256::digest(content);
-    let number = digest.iter().take(8).fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
+    let number = digest
+        .iter()
+        .take(8)
+        .fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
     format!("\"{number:016x}\"")
 }
 
@@ -119,14 +142,30 @@ async fn redirect_to(address: &'static str) -> impl IntoResponse {
 
 /// The start page. Its commands have the address that the browser used.
 async fn landing(request: Request) -> impl IntoResponse {
-    let scheme = if request.extensions().get::<Secured>().is_some() { "https" } else { "http" };
-    (headers(HTML), LANDING.replace("{origin}", &format!("{scheme}://{}", shown(authority(&request)))))
+    let scheme = if request.extensions().get::<Secured>().is_some() {
+        "https"
+    } else {
+        "http"
+    };
+    (
+        headers(HTML),
+        LANDING.replace(
+            "{origin}",
+            &format!("{scheme}://{}", shown(authority(&request))),
+        ),
+    )
 }
 
 /// The authority of a URL, if it cannot contain markup; otherwise a default.
 fn shown(authority: &str) -> &str {
-    let is_plain = authority.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte));
-    if is_plain && !authority.is_empty() { authority } else { "localhost:2379" }
+    let is_plain = authority
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte));
+    if is_plain && !authority.is_empty() {
+        authority
+    } else {
+        "localhost:2379"
+    }
 }
 
 #[cfg(test)]

@@ -8,8 +8,15 @@ use serde_json::{Value, json};
 use crate::support::{Answer, Client, Issuer, joined, seconds, secured};
 
 async fn call(client: Client, token: &str, method: Method, path: &str, document: &str) -> Answer {
-    let headers = [("authorization", token), ("content-type", "application/json")];
-    let headers = if document.is_empty() { &headers[..1] } else { &headers[..] };
+    let headers = [
+        ("authorization", token),
+        ("content-type", "application/json"),
+    ];
+    let headers = if document.is_empty() {
+        &headers[..1]
+    } else {
+        &headers[..]
+    };
     client.ask(method, path, headers, document.to_owned()).await
 }
 
@@ -18,31 +25,85 @@ async fn a_token_is_limited_to_its_scopes_and_places() {
     let issuer = Issuer::of("pay");
     let member = secured(issuer.believed()).await;
     let client = member.client;
-    assert_eq!(client.get("/v1/locks/orders").await.problem(401, "unauthenticated")["missing"], Value::Null);
+    assert_eq!(
+        client
+            .get("/v1/locks/orders")
+            .await
+            .problem(401, "unauthenticated")["missing"],
+        Value::Null
+    );
     let token = issuer.token("billing", "locks:acquire");
-    let claimed = call(client, &token, Method::POST, "/v1/locks/orders/claims", r#"{"ttl":"5m"}"#).await.expect(201);
+    let claimed = call(
+        client,
+        &token,
+        Method::POST,
+        "/v1/locks/orders/claims",
+        r#"{"ttl":"5m"}"#,
+    )
+    .await
+    .expect(201);
     let key = claimed["etcd_key"].as_str().expect("a key");
-    assert!(key.starts_with("/pay/locks/orders/"), "the short form is in the token's namespace: {key}");
-    assert_eq!(call(client, &token, Method::GET, "/v1/ns/pay/locks/orders", "").await.expect(200)["state"], "held");
+    assert!(
+        key.starts_with("/pay/locks/orders/"),
+        "the short form is in the token's namespace: {key}"
+    );
+    assert_eq!(
+        call(client, &token, Method::GET, "/v1/ns/pay/locks/orders", "")
+            .await
+            .expect(200)["state"],
+        "held"
+    );
     for (method, path, scope, keys) in [
-        (Method::GET, "/v1/ns/shop/locks/a", "locks:read", "/shop/locks/a"),
-        (Method::GET, "/v1/counters/a", "sync:read", "/pay/counters/a"),
-        (Method::GET, "/v1/configs:export", "config:read", "/pay/config/"),
+        (
+            Method::GET,
+            "/v1/ns/shop/locks/a",
+            "locks:read",
+            "/shop/locks/a",
+        ),
+        (
+            Method::GET,
+            "/v1/counters/a",
+            "sync:read",
+            "/pay/counters/a",
+        ),
+        (
+            Method::GET,
+            "/v1/configs:export",
+            "config:read",
+            "/pay/config/",
+        ),
         (Method::DELETE, "/v1/kv/a", "kv:write", "a"),
     ] {
         let refused = call(client, &token, method, path, "").await;
         let header = refused.header("www-authenticate").to_owned();
-        assert_eq!(header, format!("Bearer error=\"insufficient_scope\", scope=\"{scope}\""));
-        assert_eq!(refused.problem(403, "permission-denied")["missing"], json!({"scope": scope, "keys": keys}));
+        assert_eq!(
+            header,
+            format!("Bearer error=\"insufficient_scope\", scope=\"{scope}\"")
+        );
+        assert_eq!(
+            refused.problem(403, "permission-denied")["missing"],
+            json!({"scope": scope, "keys": keys})
+        );
     }
-    // The same keys through the JSON gateway of the etcd API: the user may read the queue, but not write to it.
-    let (key, end) = ("L3BheS9sb2Nrcy9vcmRlcnMv", "L3BheS9sb2Nrcy9vcmRlcnMw");
+    // The same keys through the JSON gateway of the etcd API: the user may read the queue, but not
+    // write to it.
+    let key = "L3BheS9sb2Nrcy9vcmRlcnMv";
+    let end = "L3BheS9sb2Nrcy9vcmRlcnMw";
     let seen = format!(r#"{{"key":"{key}","range_end":"{end}"}}"#);
-    assert_eq!(call(client, &token, Method::POST, "/v3/kv/range", &seen).await.expect(200)["count"], "1");
+    assert_eq!(
+        call(client, &token, Method::POST, "/v3/kv/range", &seen)
+            .await
+            .expect(200)["count"],
+        "1"
+    );
     let written = format!(r#"{{"key":"{key}","value":""}}"#);
     for (path, document) in [("/v3/kv/put", &written), ("/v3/kv/deleterange", &seen)] {
         let refused = call(client, &token, Method::POST, path, document).await;
-        assert_eq!(refused.expect(403)["message"], "etcdserver: permission denied", "{path}");
+        assert_eq!(
+            refused.expect(403)["message"],
+            "etcdserver: permission denied",
+            "{path}"
+        );
     }
     member.stop().await;
 }
@@ -52,11 +113,21 @@ async fn a_session_is_its_subjects_alone() {
     let issuer = Issuer::of("pay");
     let member = secured(issuer.believed()).await;
     let client = member.client;
-    let (own, other) = (issuer.token("a", "locks:acquire"), issuer.token("b", "locks:acquire"));
-    let claimed = call(client, &own, Method::POST, "/v1/locks/l/claims", r#"{"ttl":"5m"}"#).await.expect(201);
+    let own = issuer.token("a", "locks:acquire");
+    let other = issuer.token("b", "locks:acquire");
+    let claimed = call(
+        client,
+        &own,
+        Method::POST,
+        "/v1/locks/l/claims",
+        r#"{"ttl":"5m"}"#,
+    )
+    .await
+    .expect(201);
     let session = claimed["session"].as_str().expect("a session").to_owned();
     let claim = format!("/v1/locks/l/claims/{session}");
-    let (keepalive, close) = (format!("/v1/sessions/{session}/keepalive"), format!("/v1/sessions/{session}"));
+    let keepalive = format!("/v1/sessions/{session}/keepalive");
+    let close = format!("/v1/sessions/{session}");
     let stream = format!("/v1/sessions/{session}/events");
     for (method, path, document) in [
         (Method::DELETE, &claim, ""),
@@ -65,16 +136,26 @@ async fn a_session_is_its_subjects_alone() {
         (Method::GET, &stream, ""),
         (Method::DELETE, &close, ""),
     ] {
-        call(client, &other, method, path, document).await.problem(403, "permission-denied");
+        call(client, &other, method, path, document)
+            .await
+            .problem(403, "permission-denied");
     }
     let ids = format!(r#"{{"ids":["{session}"]}}"#);
-    let many = call(client, &other, Method::POST, "/v1/sessions:keepalive", &ids).await.expect(200);
+    let many = call(client, &other, Method::POST, "/v1/sessions:keepalive", &ids)
+        .await
+        .expect(200);
     assert_eq!(many["results"][0]["state"], "not-found");
     // A newer token of the same subject continues the session.
     let newer = issuer.token("a", "locks:acquire locks:read");
-    call(client, &newer, Method::POST, &keepalive, "").await.expect(200);
-    call(client, &newer, Method::DELETE, &claim, "").await.expect(204);
-    call(client, &newer, Method::DELETE, &close, "").await.expect(204);
+    call(client, &newer, Method::POST, &keepalive, "")
+        .await
+        .expect(200);
+    call(client, &newer, Method::DELETE, &claim, "")
+        .await
+        .expect(204);
+    call(client, &newer, Method::DELETE, &close, "")
+        .await
+        .expect(204);
     member.stop().await;
 }
 
@@ -85,17 +166,38 @@ async fn claims_outlive_the_token() {
     let member = secured(issuer.believed()).await;
     let client = member.client;
     let token = issuer.token("a", "locks:acquire kv:read");
-    let claimed = call(client, &token, Method::POST, "/v1/locks/l/claims", r#"{"ttl":"5m"}"#).await.expect(201);
+    let claimed = call(
+        client,
+        &token,
+        Method::POST,
+        "/v1/locks/l/claims",
+        r#"{"ttl":"5m"}"#,
+    )
+    .await
+    .expect(201);
     let session = claimed["session"].as_str().expect("a session").to_owned();
-    // The member allows for 30 seconds of clock difference, so this token remains valid for a few seconds.
+    // The member allows for 30 seconds of clock difference, so this token remains valid for a few
+    // seconds.
     let ending = issuer.token_for("a", "locks:acquire kv:read config:read", -24);
-    let waits = ["/v1/configs/shop/prod?wait=5m", "/v1/kv/%2Fpay%2Fkv%2Fa?wait=5m"].map(|path| {
+    let waits = [
+        "/v1/configs/shop/prod?wait=5m",
+        "/v1/kv/%2Fpay%2Fkv%2Fa?wait=5m",
+    ]
+    .map(|path| {
         let token = ending.clone();
         tokio::spawn(async move { call(client, &token, Method::GET, path, "").await })
     });
     let headers = [("authorization", ending.as_str())];
-    let mut watch = client.events(Method::GET, "/v1/watch?prefix=%2Fpay%2Fkv%2F", &headers).await;
-    let mut stream = client.events(Method::GET, &format!("/v1/sessions/{session}/events"), &headers).await;
+    let mut watch = client
+        .events(Method::GET, "/v1/watch?prefix=%2Fpay%2Fkv%2F", &headers)
+        .await;
+    let mut stream = client
+        .events(
+            Method::GET,
+            &format!("/v1/sessions/{session}/events"),
+            &headers,
+        )
+        .await;
     watch.expect("snapshot").await;
     stream.expect("session").await;
     for events in [&mut watch, &mut stream] {
@@ -106,11 +208,27 @@ async fn claims_outlive_the_token() {
         joined(wait).await.problem(401, "unauthenticated");
     }
     let expired = call(client, &ending, Method::GET, "/v1/locks/l", "").await;
-    assert!(expired.header("www-authenticate").contains("has expired"), "{expired:?}");
+    assert!(
+        expired.header("www-authenticate").contains("has expired"),
+        "{expired:?}"
+    );
     expired.problem(401, "unauthenticated");
-    let left = call(client, &token, Method::GET, &format!("/v1/sessions/{session}"), "").await.expect(200);
+    let left = call(
+        client,
+        &token,
+        Method::GET,
+        &format!("/v1/sessions/{session}"),
+        "",
+    )
+    .await
+    .expect(200);
     assert!(seconds(&left["expires_in"]) > 60.0, "{left}");
-    assert_eq!(call(client, &token, Method::GET, "/v1/locks/l", "").await.expect(200)["state"], "held");
+    assert_eq!(
+        call(client, &token, Method::GET, "/v1/locks/l", "")
+            .await
+            .expect(200)["state"],
+        "held"
+    );
     member.stop().await;
 }
 
@@ -122,19 +240,39 @@ async fn a_ticket_opens_a_stream_without_a_token() {
     let client = member.client;
     let stream = "/v1/watch?prefix=%2Fpay%2Fkv%2F";
     let asked = json!({"stream": stream}).to_string();
-    client.post("/v1/stream-tickets", &asked).await.problem(401, "unauthenticated");
+    client
+        .post("/v1/stream-tickets", &asked)
+        .await
+        .problem(401, "unauthenticated");
     let token = issuer.token("a", "kv:read");
-    let ticket = call(client, &token, Method::POST, "/v1/stream-tickets", &asked).await.expect(201);
+    let ticket = call(client, &token, Method::POST, "/v1/stream-tickets", &asked)
+        .await
+        .expect(201);
     let url = ticket["url"].as_str().expect("a URL");
     let accept = [("accept", "text/event-stream")];
-    client.call(Method::GET, stream, &accept, "").await.problem(401, "unauthenticated");
-    client.events(Method::GET, url, &accept).await.expect("snapshot").await;
-    client.call(Method::GET, url, &accept, "").await.problem(401, "unauthenticated");
+    client
+        .call(Method::GET, stream, &accept, "")
+        .await
+        .problem(401, "unauthenticated");
+    client
+        .events(Method::GET, url, &accept)
+        .await
+        .expect("snapshot")
+        .await;
+    client
+        .call(Method::GET, url, &accept, "")
+        .await
+        .problem(401, "unauthenticated");
     // The ticket opens no stream that the token could not.
     let asked = json!({"stream": "/v1/watch?prefix="}).to_string();
-    let ticket = call(client, &token, Method::POST, "/v1/stream-tickets", &asked).await.expect(201);
+    let ticket = call(client, &token, Method::POST, "/v1/stream-tickets", &asked)
+        .await
+        .expect(201);
     let url = ticket["url"].as_str().expect("a URL");
-    client.call(Method::GET, url, &accept, "").await.problem(403, "permission-denied");
+    client
+        .call(Method::GET, url, &accept, "")
+        .await
+        .problem(403, "permission-denied");
     member.stop().await;
 }
 
@@ -142,24 +280,66 @@ async fn a_ticket_opens_a_stream_without_a_token() {
 async fn a_token_that_only_takes_part_unlocks_and_proclaims_with_the_services_of_etcd() {
     let issuer = Issuer::of("pay");
     let member = secured(issuer.believed()).await;
-    let [own, other] = ["a", "b"].map(|subject| issuer.token(subject, "locks:acquire elections:acquire"));
+    let [own, other] =
+        ["a", "b"].map(|subject| issuer.token(subject, "locks:acquire elections:acquire"));
     let post = async |token: &str, path: &str, document: Value| {
-        call(member.client, token, Method::POST, path, &document.to_string()).await
+        call(
+            member.client,
+            token,
+            Method::POST,
+            path,
+            &document.to_string(),
+        )
+        .await
     };
-    let held = post(&own, "/v3/lock/lock", json!({"name": STANDARD.encode("/pay/locks/l")})).await.expect(200);
-    post(&other, "/v3/lock/unlock", json!({"key": held["key"]})).await.expect(403);
-    post(&own, "/v3/lock/unlock", json!({"key": held["key"]})).await.expect(200);
-    assert_eq!(call(member.client, &own, Method::GET, "/v1/locks/l", "").await.expect(200)["state"], "free");
+    let held = post(
+        &own,
+        "/v3/lock/lock",
+        json!({"name": STANDARD.encode("/pay/locks/l")}),
+    )
+    .await
+    .expect(200);
+    post(&other, "/v3/lock/unlock", json!({"key": held["key"]}))
+        .await
+        .expect(403);
+    post(&own, "/v3/lock/unlock", json!({"key": held["key"]}))
+        .await
+        .expect(200);
+    assert_eq!(
+        call(member.client, &own, Method::GET, "/v1/locks/l", "")
+            .await
+            .expect(200)["state"],
+        "free"
+    );
 
     let name = json!({"name": STANDARD.encode("/pay/elections/e")});
-    let leader = post(&own, "/v3/election/campaign", name.clone()).await.expect(200)["leader"].clone();
+    let leader = post(&own, "/v3/election/campaign", name.clone())
+        .await
+        .expect(200)["leader"]
+        .clone();
     let proclaim = json!({"leader": leader, "value": STANDARD.encode("new")});
-    post(&other, "/v3/election/proclaim", proclaim.clone()).await.expect(403);
-    post(&own, "/v3/election/proclaim", proclaim.clone()).await.expect(200);
-    assert_eq!(post(&own, "/v3/election/leader", name.clone()).await.expect(200)["kv"]["value"], proclaim["value"]);
-    post(&own, "/v3/election/resign", json!({"leader": leader})).await.expect(200);
-    post(&other, "/v3/election/campaign", name).await.expect(200);
-    assert_eq!(post(&own, "/v3/election/proclaim", proclaim).await.json()["message"], "election: not leader");
+    post(&other, "/v3/election/proclaim", proclaim.clone())
+        .await
+        .expect(403);
+    post(&own, "/v3/election/proclaim", proclaim.clone())
+        .await
+        .expect(200);
+    assert_eq!(
+        post(&own, "/v3/election/leader", name.clone())
+            .await
+            .expect(200)["kv"]["value"],
+        proclaim["value"]
+    );
+    post(&own, "/v3/election/resign", json!({"leader": leader}))
+        .await
+        .expect(200);
+    post(&other, "/v3/election/campaign", name)
+        .await
+        .expect(200);
+    assert_eq!(
+        post(&own, "/v3/election/proclaim", proclaim).await.json()["message"],
+        "election: not leader"
+    );
     member.stop().await;
 }
 
@@ -169,15 +349,27 @@ async fn an_admin_of_a_prefix_of_keys_breaks_claims_there() {
     let member = secured(issuer.believed()).await;
     let client = member.client;
     let place = json!({"ns": "-", "prefix": "jobs"});
-    let [holder, admin] = ["locks:acquire", "locks:admin"].map(|scope| issuer.token_in(&place, scope, scope, 600));
+    let [holder, admin] =
+        ["locks:acquire", "locks:admin"].map(|scope| issuer.token_in(&place, scope, scope, 600));
     let name = json!({"name": STANDARD.encode("jobs")}).to_string();
-    let held = call(client, &holder, Method::POST, "/v3/lock/lock", &name).await.expect(200);
+    let held = call(client, &holder, Method::POST, "/v3/lock/lock", &name)
+        .await
+        .expect(200);
     let key = String::from_utf8(STANDARD.decode(held["key"].as_str().unwrap()).unwrap()).unwrap();
-    let claim = format!("/v1/ns/-/locks/jobs/claims/{}", key.strip_prefix("jobs/").unwrap());
+    let claim = format!(
+        "/v1/ns/-/locks/jobs/claims/{}",
+        key.strip_prefix("jobs/").unwrap()
+    );
     let force = format!("{claim}?force=true");
-    call(client, &holder, Method::DELETE, &force, "").await.problem(403, "permission-denied");
-    call(client, &admin, Method::DELETE, &force, "").await.expect(204);
-    call(client, &admin, Method::GET, &claim, "").await.problem(404, "claim-not-found");
+    call(client, &holder, Method::DELETE, &force, "")
+        .await
+        .problem(403, "permission-denied");
+    call(client, &admin, Method::DELETE, &force, "")
+        .await
+        .expect(204);
+    call(client, &admin, Method::GET, &claim, "")
+        .await
+        .problem(404, "claim-not-found");
     member.stop().await;
 }
 
@@ -187,13 +379,54 @@ async fn an_admin_breaks_a_read_write_lock_without_its_record() {
     let member = secured(issuer.believed()).await;
     let client = member.client;
     let [holder, admin] = ["locks:acquire", "locks:admin"].map(|scope| issuer.token(scope, scope));
-    let opened = call(client, &holder, Method::POST, "/v1/sessions", r#"{"ttl":"5m"}"#).await.expect(201);
-    let (claims, session) = ("/v1/rw-locks/a/claims", opened["id"].as_str().unwrap());
-    call(client, &holder, Method::PUT, &format!("{claims}/{session}"), r#"{"mode":"exclusive"}"#).await.expect(201);
-    let record = json!({"key": STANDARD.encode(format!("/pay/_meta/rw-locks/a/{session}"))}).to_string();
-    call(client, &holder, Method::POST, "/v3/lock/unlock", &record).await.expect(403);
-    assert_eq!(call(client, &admin, Method::POST, "/v3/kv/deleterange", &record).await.expect(200)["deleted"], "1");
-    call(client, &admin, Method::DELETE, &format!("{claims}/{session}?force=true"), "").await.expect(204);
-    call(client, &admin, Method::POST, claims, r#"{"ttl":"5m","mode":"exclusive"}"#).await.expect(201);
+    let opened = call(
+        client,
+        &holder,
+        Method::POST,
+        "/v1/sessions",
+        r#"{"ttl":"5m"}"#,
+    )
+    .await
+    .expect(201);
+    let claims = "/v1/rw-locks/a/claims";
+    let session = opened["id"].as_str().unwrap();
+    call(
+        client,
+        &holder,
+        Method::PUT,
+        &format!("{claims}/{session}"),
+        r#"{"mode":"exclusive"}"#,
+    )
+    .await
+    .expect(201);
+    let record =
+        json!({"key": STANDARD.encode(format!("/pay/_meta/rw-locks/a/{session}"))}).to_string();
+    call(client, &holder, Method::POST, "/v3/lock/unlock", &record)
+        .await
+        .expect(403);
+    assert_eq!(
+        call(client, &admin, Method::POST, "/v3/kv/deleterange", &record)
+            .await
+            .expect(200)["deleted"],
+        "1"
+    );
+    call(
+        client,
+        &admin,
+        Method::DELETE,
+        &format!("{claims}/{session}?force=true"),
+        "",
+    )
+    .await
+    .expect(204);
+    call(
+        client,
+        &admin,
+        Method::POST,
+        claims,
+        r#"{"ttl":"5m","mode":"exclusive"}"#,
+    )
+    .await
+    .expect(201);
     member.stop().await;
 }

@@ -9,7 +9,9 @@ const ORDERS: &str = "/v1/locks/orders";
 const CLAIMS: &str = "/v1/locks/orders/claims";
 
 async fn release(client: Client, path: &str, token: &str) -> Answer {
-    client.call(Method::DELETE, path, &[("if-match", token)], "").await
+    client
+        .call(Method::DELETE, path, &[("if-match", token)], "")
+        .await
 }
 
 /// The path of a new session's claim.
@@ -21,18 +23,36 @@ async fn claim(client: Client) -> String {
 async fn a_lock_is_taken_with_a_new_session_in_one_step() {
     let member = Member::start().await;
     let client = member.client;
-    let answer = client.post(CLAIMS, r#"{"ttl":"30s","name":"billing-7","meta":{"pod":"a"}}"#).await;
+    let answer = client
+        .post(
+            CLAIMS,
+            r#"{"ttl":"30s","name":"billing-7","meta":{"pod":"a"}}"#,
+        )
+        .await;
     let claim = answer.expect(201);
     let session = claim["session"].as_str().unwrap();
-    assert_eq!((&claim["lock"], &claim["state"]), (&"orders".into(), &"held".into()));
-    assert_eq!((&claim["ttl"], &claim["client_deadline"]), (&"30s".into(), &"20s".into()));
-    assert_eq!(claim["etcd_key"], format!("/default/locks/orders/{session}"));
+    assert_eq!(
+        (&claim["lock"], &claim["state"]),
+        (&"orders".into(), &"held".into())
+    );
+    assert_eq!(
+        (&claim["ttl"], &claim["client_deadline"]),
+        (&"30s".into(), &"20s".into())
+    );
+    assert_eq!(
+        claim["etcd_key"],
+        format!("/default/locks/orders/{session}")
+    );
     for absent in ["position", "holder", "holds"] {
         assert!(claim.get(absent).is_none(), "{absent}");
     }
     assert_eq!(answer.header("location"), format!("{CLAIMS}/{session}"));
     assert_eq!(answer.header("etag"), format!("\"{}\"", claim["token"]));
-    assert_eq!(answer.header("revision"), claim["token"].to_string(), "one step is one revision");
+    assert_eq!(
+        answer.header("revision"),
+        claim["token"].to_string(),
+        "one step is one revision"
+    );
 
     let again = client.put(answer.header("location"), "").await.expect(200);
     assert_eq!(again["token"], claim["token"], "a repetition is safe");
@@ -42,7 +62,10 @@ async fn a_lock_is_taken_with_a_new_session_in_one_step() {
     assert_eq!(lock["holder"]["session"], session);
     assert_eq!(lock["holder"]["name"], "billing-7");
     assert_eq!(lock["holder"]["meta"], json!({"pod": "a"}));
-    assert_eq!(lock["holder"]["token"], claim["token"], "the answer has both token and holder");
+    assert_eq!(
+        lock["holder"]["token"], claim["token"],
+        "the answer has both token and holder"
+    );
     member.stop().await;
 }
 
@@ -51,16 +74,40 @@ async fn a_lock_is_taken_with_a_new_session_in_one_step() {
 async fn a_session_that_is_opened_for_a_claim_ends_with_it() {
     let member = Member::start().await;
     let client = member.client;
-    let open = async || client.get("/v1/sessions").await.expect(200)["items"].as_array().unwrap().len();
+    let open = async || {
+        client.get("/v1/sessions").await.expect(200)["items"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
     let taken = client.post(CLAIMS, r#"{"ttl":"5m"}"#).await;
-    let (claim, session) = (taken.header("location").to_owned(), taken.expect(201)["session"].clone());
-    client.put(&format!("/v1/kv/note?session={}", session.as_str().unwrap()), "mine").await.expect(201);
-    client.post(CLAIMS, r#"{"ttl":"5m"}"#).await.problem(409, "lock-held");
-    client.post(CLAIMS, r#"{"ttl":"5m","wait":"20ms"}"#).await.problem(409, "lock-held");
+    let claim = taken.header("location").to_owned();
+    let session = taken.expect(201)["session"].clone();
+    client
+        .put(
+            &format!("/v1/kv/note?session={}", session.as_str().unwrap()),
+            "mine",
+        )
+        .await
+        .expect(201);
+    client
+        .post(CLAIMS, r#"{"ttl":"5m"}"#)
+        .await
+        .problem(409, "lock-held");
+    client
+        .post(CLAIMS, r#"{"ttl":"5m","wait":"20ms"}"#)
+        .await
+        .problem(409, "lock-held");
     assert_eq!(open().await, 1, "a refused claim leaves no session");
-    client.delete(&format!("{claim}?force=true")).await.expect(204);
+    client
+        .delete(&format!("{claim}?force=true"))
+        .await
+        .expect(204);
     assert_eq!(open().await, 0);
-    client.get("/v1/kv/note").await.problem(404, "key-not-found");
+    client
+        .get("/v1/kv/note")
+        .await
+        .problem(404, "key-not-found");
 
     let own = format!("{CLAIMS}/{}", client.session().await);
     client.put(&own, "").await.expect(201);
@@ -73,26 +120,47 @@ async fn a_session_that_is_opened_for_a_claim_ends_with_it() {
 async fn a_released_lock_goes_to_the_next_client() {
     let member = Member::start().await;
     let client = member.client;
-    let (first, second) = (claim(client).await, claim(client).await);
+    let first = claim(client).await;
+    let second = claim(client).await;
     let held = client.put(&first, "").await.expect(201);
     let queued = client.put(&second, KEEP).await;
     assert_eq!(queued.header("retry-after"), "1");
-    assert_eq!((queued.header("location"), queued.header("etag")), (&*second, ""), "a waiting claim has no token");
+    assert_eq!(
+        (queued.header("location"), queued.header("etag")),
+        (&*second, ""),
+        "a waiting claim has no token"
+    );
     let queued = queued.expect(202);
-    assert_eq!((&queued["state"], &queued["position"], queued.get("token")), (&"queued".into(), &1.into(), None));
+    assert_eq!(
+        (&queued["state"], &queued["position"], queued.get("token")),
+        (&"queued".into(), &1.into(), None)
+    );
     assert_eq!(queued["holder"]["token"], held["token"]);
 
     let path = second.clone();
     let waiting = tokio::spawn(async move { client.put(&path, r#"{"wait":"30s"}"#).await });
-    release(client, &first, "\"1\"").await.problem(412, "fencing-token-stale");
-    release(client, &first, &format!("\"{}\"", held["token"])).await.expect(204);
+    release(client, &first, "\"1\"")
+        .await
+        .problem(412, "fencing-token-stale");
+    release(client, &first, &format!("\"{}\"", held["token"]))
+        .await
+        .expect(204);
     let granted = joined(waiting).await.expect(201);
     assert_eq!(granted["state"], "held");
-    assert!(granted["token"].as_i64() > held["token"].as_i64(), "tokens rise with every change of the holder");
+    assert!(
+        granted["token"].as_i64() > held["token"].as_i64(),
+        "tokens rise with every change of the holder"
+    );
     let holder = client.get(ORDERS).await.expect(200)["holder"].clone();
     assert_eq!(holder["token"], granted["token"]);
-    assert!(holder["since"].is_string(), "the time of the hand-off, which no key has");
-    assert_eq!(client.put(&second, "").await.expect(200)["token"], granted["token"]);
+    assert!(
+        holder["since"].is_string(),
+        "the time of the hand-off, which no key has"
+    );
+    assert_eq!(
+        client.put(&second, "").await.expect(200)["token"],
+        granted["token"]
+    );
     member.stop().await;
 }
 
@@ -106,7 +174,9 @@ async fn k06_a_repeated_release_leaves_a_newer_claim_alone() {
     release(client, &claim, &tag).await.expect(204);
     release(client, &claim, &tag).await.expect(204);
     client.put(&claim, "").await.expect(201);
-    release(client, &claim, &tag).await.problem(412, "fencing-token-stale");
+    release(client, &claim, &tag)
+        .await
+        .problem(412, "fencing-token-stale");
     assert_eq!(client.get(&claim).await.expect(200)["state"], "held");
     client.delete(&claim).await.expect(204);
     client.get(&claim).await.problem(404, "claim-not-found");
@@ -120,9 +190,15 @@ async fn a_refused_attempt_leaves_no_trace() {
     let holder = client.put(&claim(client).await, "").await.expect(201);
     let other = claim(client).await;
     let revision = member.handle().revision();
-    for answer in [client.put(&other, "").await, client.post(CLAIMS, r#"{"ttl":"5s"}"#).await] {
+    for answer in [
+        client.put(&other, "").await,
+        client.post(CLAIMS, r#"{"ttl":"5s"}"#).await,
+    ] {
         let problem = answer.problem(409, "lock-held");
-        assert_eq!((&problem["holder"]["session"], &problem["retryable"]), (&holder["session"], &false.into()));
+        assert_eq!(
+            (&problem["holder"]["session"], &problem["retryable"]),
+            (&holder["session"], &false.into())
+        );
     }
     assert_eq!(member.handle().revision(), revision, "nothing was written");
     member.stop().await;
@@ -134,10 +210,16 @@ async fn a_wait_that_ends_keeps_the_place_only_if_asked_to() {
     let client = member.client;
     client.put(&claim(client).await, "").await.expect(201);
     let mine = claim(client).await;
-    let busy = client.put(&mine, r#"{"wait":"20ms"}"#).await.problem(409, "lock-held");
+    let busy = client
+        .put(&mine, r#"{"wait":"20ms"}"#)
+        .await
+        .problem(409, "lock-held");
     assert!(busy["holder"].is_object());
     client.until_waiting("orders", 0).await;
-    client.put(&mine, r#"{"wait":"20ms","keep_place":true}"#).await.expect(202);
+    client
+        .put(&mine, r#"{"wait":"20ms","keep_place":true}"#)
+        .await
+        .expect(202);
     assert_eq!(client.get(&mine).await.expect(200)["position"], 1);
     assert_eq!(client.put(&mine, KEEP).await.expect(202)["position"], 1);
     client.put(&mine, "").await.problem(409, "lock-held");
@@ -150,7 +232,11 @@ async fn a_wait_that_ends_keeps_the_place_only_if_asked_to() {
 async fn a_waiting_claim_holds_when_all_before_it_are_gone() {
     let member = Member::start().await;
     let client = member.client;
-    let claims = [claim(client).await, claim(client).await, claim(client).await];
+    let claims = [
+        claim(client).await,
+        claim(client).await,
+        claim(client).await,
+    ];
     for (claim, status) in claims.iter().zip([201, 202, 202]) {
         client.put(claim, KEEP).await.expect(status);
     }
@@ -168,13 +254,19 @@ async fn a_client_that_hangs_up_gives_its_place_back_unless_it_keeps_it() {
     let member = Member::start().await;
     let client = member.client;
     client.put(&claim(client).await, "").await.expect(201);
-    let waiting =
-        tokio::spawn(async move { client.post(CLAIMS, r#"{"ttl":"5m","wait":"5m","keep_place":true}"#).await });
+    let waiting = tokio::spawn(async move {
+        client
+            .post(CLAIMS, r#"{"ttl":"5m","wait":"5m","keep_place":true}"#)
+            .await
+    });
     client.until_waiting("orders", 1).await;
     waiting.abort();
     client.until_waiting("orders", 0).await;
     let mine = claim(client).await;
-    for (document, left) in [(r#"{"wait":"5m"}"#, 0), (r#"{"wait":"5m","keep_place":true}"#, 1)] {
+    for (document, left) in [
+        (r#"{"wait":"5m"}"#, 0),
+        (r#"{"wait":"5m","keep_place":true}"#, 1),
+    ] {
         let path = mine.clone();
         let waiting = tokio::spawn(async move { client.put(&path, document).await });
         client.until_waiting("orders", 1).await;
@@ -187,7 +279,11 @@ async fn a_client_that_hangs_up_gives_its_place_back_unless_it_keeps_it() {
     assert_eq!(client.get(&mine).await.expect(200)["state"], "queued");
     waiting.abort();
     let _ = waiting.await;
-    assert_eq!(client.get(&mine).await.expect(200)["state"], "queued", "a place from before stays");
+    assert_eq!(
+        client.get(&mine).await.expect(200)["state"],
+        "queued",
+        "a place from before stays"
+    );
     member.stop().await;
 }
 
@@ -200,9 +296,15 @@ async fn a_waiter_whose_session_ends_is_answered_at_once() {
     let path = format!("{CLAIMS}/{session}");
     let waiting = tokio::spawn(async move { client.put(&path, r#"{"wait":"5m"}"#).await });
     client.until_waiting("orders", 1).await;
-    client.delete(&format!("/v1/sessions/{session}")).await.expect(204);
+    client
+        .delete(&format!("/v1/sessions/{session}"))
+        .await
+        .expect(204);
     joined(waiting).await.problem(409, "claim-lost");
-    client.put(&format!("{CLAIMS}/{session}"), "").await.problem(404, "session-not-found");
+    client
+        .put(&format!("{CLAIMS}/{session}"), "")
+        .await
+        .problem(404, "session-not-found");
     member.stop().await;
 }
 
@@ -216,8 +318,14 @@ async fn a_line_can_be_full() {
     }
     let path = claim(client).await;
     let full = client.put(&path, one).await.problem(409, "queue-full");
-    assert_eq!((full["holder"].is_object(), &full["retryable"]), (true, &false.into()));
-    client.put(&path, r#"{"keep_place":true,"max_waiting":2}"#).await.expect(202);
+    assert_eq!(
+        (full["holder"].is_object(), &full["retryable"]),
+        (true, &false.into())
+    );
+    client
+        .put(&path, r#"{"keep_place":true,"max_waiting":2}"#)
+        .await
+        .expect(202);
     member.stop().await;
 }
 
@@ -226,7 +334,8 @@ async fn waiting_ends_when_the_member_stops() {
     let member = Member::start().await;
     let client = member.client;
     client.put(&claim(client).await, "").await.expect(201);
-    let waiting = tokio::spawn(async move { client.post(CLAIMS, r#"{"ttl":"1m","wait":"5m"}"#).await });
+    let waiting =
+        tokio::spawn(async move { client.post(CLAIMS, r#"{"ttl":"1m","wait":"5m"}"#).await });
     client.until_waiting("orders", 1).await;
     member.begin_to_stop();
     let stopped: Value = joined(waiting).await.problem(503, "not-ready");

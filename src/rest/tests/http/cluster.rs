@@ -15,11 +15,17 @@ async fn a_member_reports_its_health_and_traffic() {
     let own = &cluster["members"][0];
     assert_eq!((&own["answers"], &own["behind"]), (&json!(true), &json!(0)));
     assert!(own["store_bytes"].as_u64() > Some(0), "{own}");
-    let disk = ["free_bytes", "total_bytes"].map(|field| own["disk"][field].as_u64().expect("a number"));
+    let disk =
+        ["free_bytes", "total_bytes"].map(|field| own["disk"][field].as_u64().expect("a number"));
     assert!(disk[0] <= disk[1] && disk[1] > 0, "{own}");
-    let times = [&own["started_at"], &cluster["leader_since"]].map(|time| time.as_str().expect("a time").to_owned());
+    let times = [&own["started_at"], &cluster["leader_since"]]
+        .map(|time| time.as_str().expect("a time").to_owned());
     assert!(times[0] <= times[1], "{cluster}");
-    assert_eq!((own.get("round_trip"), own.get("silent_since")), (None, None), "a member does not call itself");
+    assert_eq!(
+        (own.get("round_trip"), own.get("silent_since")),
+        (None, None),
+        "a member does not call itself"
+    );
     member.stop().await;
 }
 
@@ -27,7 +33,14 @@ async fn a_member_reports_its_health_and_traffic() {
 async fn requests_are_counted() {
     let member = Member::start().await;
     let client = member.client;
-    let sum = |counts: &Value| counts.as_array().expect("counts").iter().filter_map(Value::as_u64).sum::<u64>();
+    let sum = |counts: &Value| {
+        counts
+            .as_array()
+            .expect("counts")
+            .iter()
+            .filter_map(Value::as_u64)
+            .sum::<u64>()
+    };
     client.put("/v1/kv/a", "1").await.expect(201);
     let deadline = Instant::now() + PATIENCE;
     // A data point covers five seconds. Earlier ones are empty.
@@ -40,33 +53,68 @@ async fn requests_are_counted() {
         sleep(Duration::from_millis(100)).await;
     };
     for counts in ["requests", "writes", "failed", "p99"] {
-        assert_eq!(traffic[counts].as_array().expect("counts").len(), 180, "{counts}");
+        assert_eq!(
+            traffic[counts].as_array().expect("counts").len(),
+            180,
+            "{counts}"
+        );
     }
     let cluster = client.get("/v1/cluster").await.expect(200);
-    assert_eq!((&traffic["step"], &traffic["members"]), (&json!("5s"), &json!([cluster["answered_by"]])));
+    assert_eq!(
+        (&traffic["step"], &traffic["members"]),
+        (&json!("5s"), &json!([cluster["answered_by"]]))
+    );
     assert_eq!(sum(&traffic["failed"]), 0, "{traffic}");
-    let p99: Vec<&Value> = traffic["p99"].as_array().unwrap().iter().filter(|p99| !p99.is_null()).collect();
-    assert!(!p99.is_empty() && p99.iter().all(|p99| seconds(p99) > 0.0), "{traffic}");
+    let p99: Vec<&Value> = traffic["p99"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|p99| !p99.is_null())
+        .collect();
+    assert!(
+        !p99.is_empty() && p99.iter().all(|p99| seconds(p99) > 0.0),
+        "{traffic}"
+    );
     member.stop().await;
 }
 
 #[tokio::test]
 async fn callers_can_read_their_identity() {
     let open = Member::start().await;
-    assert_eq!(open.client.get("/v1/me").await.expect(200), json!({"authentication": false}));
+    assert_eq!(
+        open.client.get("/v1/me").await.expect(200),
+        json!({"authentication": false})
+    );
     open.stop().await;
 
     let issuer = Issuer::of("pay");
     let member = secured(issuer.believed()).await;
     let client = member.client;
-    let ask = async |token: &str| client.call(Method::GET, "/v1/me", &[("authorization", token)], "").await.expect(200);
+    let ask = async |token: &str| {
+        client
+            .call(Method::GET, "/v1/me", &[("authorization", token)], "")
+            .await
+            .expect(200)
+    };
     let svc = ask(&log_in(&member, "svc").await).await;
-    assert_eq!(svc, json!({"authentication": true, "user": "svc", "roles": ["svc"]}));
+    assert_eq!(
+        svc,
+        json!({"authentication": true, "user": "svc", "roles": ["svc"]})
+    );
     let mut subject = ask(&issuer.token("ci-7", "locks:read kv:read")).await;
     let expires_at = subject["expires_at"].take();
     assert!(expires_at.as_str().expect("a time").ends_with('Z'));
-    assert!(subject["subject"].as_str().expect("a text").contains("ci-7"), "{subject}");
-    assert_eq!((&subject["namespace"], subject.get("user")), (&json!("pay"), None));
+    assert!(
+        subject["subject"]
+            .as_str()
+            .expect("a text")
+            .contains("ci-7"),
+        "{subject}"
+    );
+    assert_eq!(
+        (&subject["namespace"], subject.get("user")),
+        (&json!("pay"), None)
+    );
     assert_eq!(subject["scopes"], json!(["locks:read", "kv:read"]));
     for path in ["/v1/me", "/v1/cluster", "/v1/cluster/traffic"] {
         client.get(path).await.problem(401, "unauthenticated");

@@ -9,13 +9,18 @@ const SET: &str = "/v1/configs/shop/prod";
 
 async fn put_item(client: Client, env: &str, key: &str, value: &'static str) -> Answer {
     let path = format!("/v1/configs/shop/{env}/draft/{key}");
-    client.call(Method::PUT, &path, &[("content-type", "text/plain")], value).await
+    client
+        .call(Method::PUT, &path, &[("content-type", "text/plain")], value)
+        .await
 }
 
 /// Publishes changes of the live release.
 async fn publish(client: Client, env: &str, changes: Value) -> Value {
     let request = json!({"changes": changes}).to_string();
-    client.post(&format!("/v1/configs/shop/{env}/releases"), &request).await.expect(201)
+    client
+        .post(&format!("/v1/configs/shop/{env}/releases"), &request)
+        .await
+        .expect(201)
 }
 
 #[tokio::test]
@@ -24,22 +29,55 @@ async fn an_item_keeps_its_bytes_and_media_type() {
     let client = member.client;
     let written = put_item(client, "prod", "pool/max.size", "50").await;
     let document = written.expect(201);
-    assert_eq!((&document["created"], &document["value"]), (&json!(true), &json!("50")), "text stays text");
-    assert_eq!(written.header("location"), "/v1/configs/shop/prod/draft/pool/max.size");
+    assert_eq!(
+        (&document["created"], &document["value"]),
+        (&json!(true), &json!("50")),
+        "text stays text"
+    );
+    assert_eq!(
+        written.header("location"),
+        "/v1/configs/shop/prod/draft/pool/max.size"
+    );
     let path = format!("{SET}/draft/pool/max.size");
     let read = client.get(&path).await;
-    assert_eq!((read.status, &*read.body, read.header("content-type")), (200, &b"50"[..], "text/plain"));
+    assert_eq!(
+        (read.status, &*read.body, read.header("content-type")),
+        (200, &b"50"[..], "text/plain")
+    );
     let etag = read.header("etag").to_owned();
-    assert_eq!(client.call(Method::GET, &path, &[("if-none-match", &etag)], "").await.status, 304);
-    client.call(Method::PUT, &path, &[("if-none-match", "*")], "7").await.problem(412, "version-conflict");
+    assert_eq!(
+        client
+            .call(Method::GET, &path, &[("if-none-match", &etag)], "")
+            .await
+            .status,
+        304
+    );
+    client
+        .call(Method::PUT, &path, &[("if-none-match", "*")], "7")
+        .await
+        .problem(412, "version-conflict");
     let as_json = [("if-match", &*etag), ("content-type", "application/json")];
-    let replaced = client.call(Method::PUT, &path, &as_json, "60").await.expect(200);
-    assert_eq!((&replaced["created"], &replaced["value"]), (&json!(false), &json!(60)));
-    client.call(Method::PUT, &path, &[("if-match", &etag)], "7").await.problem(412, "version-conflict");
-    let raw = client.get("/v1/kv/%2Fdefault/config/shop/prod/items/pool/max.size").await;
+    let replaced = client
+        .call(Method::PUT, &path, &as_json, "60")
+        .await
+        .expect(200);
+    assert_eq!(
+        (&replaced["created"], &replaced["value"]),
+        (&json!(false), &json!(60))
+    );
+    client
+        .call(Method::PUT, &path, &[("if-match", &etag)], "7")
+        .await
+        .problem(412, "version-conflict");
+    let raw = client
+        .get("/v1/kv/%2Fdefault/config/shop/prod/items/pool/max.size")
+        .await;
     assert_eq!(&*raw.body, b"60", "etcd's clients see the bytes");
     let of_curl = ("content-type", "application/x-www-form-urlencoded");
-    client.call(Method::PUT, &path, &[of_curl], "50").await.expect(200);
+    client
+        .call(Method::PUT, &path, &[of_curl], "50")
+        .await
+        .expect(200);
     assert_eq!(
         client.get(&path).await.header("content-type"),
         "application/octet-stream",
@@ -47,7 +85,10 @@ async fn an_item_keeps_its_bytes_and_media_type() {
     );
     client.delete(&path).await.expect(204);
     client.get(&path).await.problem(404, "config-not-found");
-    client.get(&format!("{SET}/draft/a/../b")).await.problem(400, "invalid-request");
+    client
+        .get(&format!("{SET}/draft/a/../b"))
+        .await
+        .problem(400, "invalid-request");
     member.stop().await;
 }
 
@@ -57,30 +98,66 @@ async fn several_items_change_together_or_not_at_all() {
     let client = member.client;
     let edit = async |headers: &[(&str, &str)], changes: Value| {
         let headers = [&[("content-type", "application/json")][..], headers].concat();
-        client.call(Method::PATCH, &format!("{SET}/draft"), &headers, changes.to_string()).await
+        client
+            .call(
+                Method::PATCH,
+                &format!("{SET}/draft"),
+                &headers,
+                changes.to_string(),
+            )
+            .await
     };
-    edit(&[], json!({"a": 1, "old": {"b": [1, 2]}})).await.expect(200);
+    edit(&[], json!({"a": 1, "old": {"b": [1, 2]}}))
+        .await
+        .expect(200);
     let draft = client.get(&format!("{SET}/draft")).await;
-    assert_eq!(draft.json()["values"], json!({"a": 1, "old": {"b": [1, 2]}}));
-    let changes =
-        json!([{"op": "add", "path": "/a", "value": 1}, {"op": "add", "path": "/old", "value": {"b": [1, 2]}}]);
+    assert_eq!(
+        draft.json()["values"],
+        json!({"a": 1, "old": {"b": [1, 2]}})
+    );
+    let changes = json!([{"op": "add", "path": "/a", "value": 1}, {"op": "add", "path": "/old", "value": {"b": [1, 2]}}]);
     assert_eq!(draft.json()["changes"], changes);
     let etag = draft.header("etag");
-    let done =
-        edit(&[("if-match", etag)], json!({"a": "one", "new": true, "old": null, "none": null})).await.expect(200);
-    assert_eq!([&done["created"], &done["replaced"], &done["deleted"]], [1, 1, 1]);
-    edit(&[("if-match", etag)], json!({"a": 2})).await.problem(412, "version-conflict");
+    let done = edit(
+        &[("if-match", etag)],
+        json!({"a": "one", "new": true, "old": null, "none": null}),
+    )
+    .await
+    .expect(200);
+    assert_eq!(
+        [&done["created"], &done["replaced"], &done["deleted"]],
+        [1, 1, 1]
+    );
+    edit(&[("if-match", etag)], json!({"a": 2}))
+        .await
+        .problem(412, "version-conflict");
     let draft = client.get(&format!("{SET}/draft?view=full")).await;
     assert_eq!(draft.json()["items"]["a"]["mod_revision"], done["revision"]);
-    assert_eq!(draft.json()["items"]["a"]["content_type"], "text/plain; charset=utf-8");
+    assert_eq!(
+        draft.json()["items"]["a"]["content_type"],
+        "text/plain; charset=utf-8"
+    );
     client.delete(&format!("{SET}/draft/new")).await.expect(204);
-    edit(&[("if-match", draft.header("etag"))], json!({"a": 2})).await.problem(412, "version-conflict");
-    let values = client.get(&format!("{SET}/draft?view=values")).await.expect(200);
-    assert_eq!(values, json!({"a": "one"}), "an item that was deleted since is a change as well");
-    edit(&[], json!({"a//b": 1})).await.problem(400, "invalid-request");
+    edit(&[("if-match", draft.header("etag"))], json!({"a": 2}))
+        .await
+        .problem(412, "version-conflict");
+    let values = client
+        .get(&format!("{SET}/draft?view=values"))
+        .await
+        .expect(200);
+    assert_eq!(
+        values,
+        json!({"a": "one"}),
+        "an item that was deleted since is a change as well"
+    );
+    edit(&[], json!({"a//b": 1}))
+        .await
+        .problem(400, "invalid-request");
     edit(&[], json!([])).await.problem(400, "invalid-request");
     let too_many = (0..=10_000).map(|number| (number.to_string(), json!(number)));
-    edit(&[], Value::Object(too_many.collect())).await.problem(400, "invalid-request");
+    edit(&[], Value::Object(too_many.collect()))
+        .await
+        .problem(400, "invalid-request");
     member.stop().await;
 }
 
@@ -88,9 +165,15 @@ async fn several_items_change_together_or_not_at_all() {
 async fn a_draft_without_its_edits_is_the_live_release() {
     let member = Member::start().await;
     let client = member.client;
-    client.put(&format!("{SET}/schema"), r#"{"type":"object"}"#).await.expect(204);
+    client
+        .put(&format!("{SET}/schema"), r#"{"type":"object"}"#)
+        .await
+        .expect(204);
     put_item(client, "prod", "a", "1").await;
-    client.post(&format!("{SET}/releases"), "").await.expect(201);
+    client
+        .post(&format!("{SET}/releases"), "")
+        .await
+        .expect(201);
     put_item(client, "prod", "a", "2").await;
     put_item(client, "prod", "b", "2").await;
     client.delete(&format!("{SET}/schema")).await.expect(204);
@@ -109,11 +192,22 @@ async fn a_release_reaches_its_readers_in_one_step() {
     let client = member.client;
     put_item(client, "prod", "pool", "50").await;
     client.get(SET).await.problem(404, "config-not-found");
-    let release = client.post(&format!("{SET}/releases"), r#"{"message":"first"}"#).await;
-    assert_eq!((release.header("location"), release.header("etag")), ("/v1/configs/shop/prod/releases/1", "\"1\""));
+    let release = client
+        .post(&format!("{SET}/releases"), r#"{"message":"first"}"#)
+        .await;
+    assert_eq!(
+        (release.header("location"), release.header("etag")),
+        ("/v1/configs/shop/prod/releases/1", "\"1\"")
+    );
     let release = release.expect(201);
-    assert_eq!((&release["version"], &release["message"]), (&json!(1), &json!("first")));
-    assert_eq!(release["changes"], json!([{"op": "add", "path": "/pool", "value": "50"}]));
+    assert_eq!(
+        (&release["version"], &release["message"]),
+        (&json!(1), &json!("first"))
+    );
+    assert_eq!(
+        release["changes"],
+        json!([{"op": "add", "path": "/pool", "value": "50"}])
+    );
     let read = client.get(SET).await;
     assert_eq!(read.header("config-version"), "1");
     let etag = read.header("etag").to_owned();
@@ -122,14 +216,28 @@ async fn a_release_reaches_its_readers_in_one_step() {
     let known = [("if-none-match", etag.as_str())];
     assert_eq!(client.call(Method::GET, SET, &known, "").await.status, 304);
     put_item(client, "prod", "pool", "60").await;
-    assert_eq!(client.call(Method::GET, SET, &known, "").await.status, 304, "clients do not see a draft");
+    assert_eq!(
+        client.call(Method::GET, SET, &known, "").await.status,
+        304,
+        "clients do not see a draft"
+    );
     let release = publish(client, "prod", json!({"pool": "70", "new": {"a": 1}})).await;
-    assert_eq!((&release["base"], &release["label"]), (&json!(1), &json!("live")));
+    assert_eq!(
+        (&release["base"], &release["label"]),
+        (&json!(1), &json!("live"))
+    );
     let read = client.get(&format!("{SET}?view=values")).await.expect(200);
     assert_eq!(read, json!({"pool": "70", "new": {"a": 1}}));
-    let pinned = client.get(&format!("{SET}?version=1&view=full")).await.expect(200);
-    assert_eq!(pinned["layers"], json!([{"env": "base"}, {"env": "prod", "version": 1}]));
-    let item = json!({"value": "50", "encoding": "utf8", "content_type": "text/plain", "layer": "prod"});
+    let pinned = client
+        .get(&format!("{SET}?version=1&view=full"))
+        .await
+        .expect(200);
+    assert_eq!(
+        pinned["layers"],
+        json!([{"env": "base"}, {"env": "prod", "version": 1}])
+    );
+    let item =
+        json!({"value": "50", "encoding": "utf8", "content_type": "text/plain", "layer": "prod"});
     assert_eq!(pinned["items"], json!({"pool": item}));
     member.stop().await;
 }
@@ -141,12 +249,32 @@ async fn layers_lie_upon_each_other() {
     publish(client, "base", json!({"a": "base", "b": "base"})).await;
     publish(client, "prod", json!({"b": "prod", "c": "prod"})).await;
     publish(client, "prod.eu", json!({"c": "eu"})).await;
-    let values = async |query: &str| client.get(&format!("{SET}?view=values{query}")).await.expect(200);
-    assert_eq!(values("").await, json!({"a": "base", "b": "prod", "c": "prod"}));
-    assert_eq!(values("&cluster=eu").await, json!({"a": "base", "b": "prod", "c": "eu"}));
-    assert_eq!(values("&layers=prod").await, json!({"b": "prod", "c": "prod"}));
-    assert_eq!(values("&layers=prod,base").await, json!({"a": "base", "b": "base", "c": "prod"}));
-    let cluster = client.get(&format!("{SET}?view=full&cluster=eu")).await.expect(200);
+    let values = async |query: &str| {
+        client
+            .get(&format!("{SET}?view=values{query}"))
+            .await
+            .expect(200)
+    };
+    assert_eq!(
+        values("").await,
+        json!({"a": "base", "b": "prod", "c": "prod"})
+    );
+    assert_eq!(
+        values("&cluster=eu").await,
+        json!({"a": "base", "b": "prod", "c": "eu"})
+    );
+    assert_eq!(
+        values("&layers=prod").await,
+        json!({"b": "prod", "c": "prod"})
+    );
+    assert_eq!(
+        values("&layers=prod,base").await,
+        json!({"a": "base", "b": "base", "c": "prod"})
+    );
+    let cluster = client
+        .get(&format!("{SET}?view=full&cluster=eu"))
+        .await
+        .expect(200);
     assert_eq!(cluster["items"]["c"]["layer"], "prod.eu");
     member.stop().await;
 }
@@ -157,27 +285,58 @@ async fn a_label_moves_and_has_the_revision() {
     let client = member.client;
     publish(client, "prod", json!({"a": "1"})).await;
     let unlabelled = json!({"changes": {"a": "2"}, "label": null}).to_string();
-    client.post(&format!("{SET}/releases"), &unlabelled).await.expect(201);
+    client
+        .post(&format!("{SET}/releases"), &unlabelled)
+        .await
+        .expect(201);
     let path = format!("{SET}/labels/stable");
-    client.put(&path, r#"{"version":3}"#).await.problem(404, "config-not-found");
+    client
+        .put(&path, r#"{"version":3}"#)
+        .await
+        .problem(404, "config-not-found");
     let moved = client.put(&path, r#"{"version":2}"#).await;
     moved.expect(201);
     let etag = moved.header("etag").to_owned();
-    let values = async |query: &str| client.get(&format!("{SET}?view=values{query}")).await.expect(200);
-    assert_eq!((values("&label=stable").await, values("").await), (json!({"a": "2"}), json!({"a": "1"})));
-    client.get(&format!("{SET}?label=other")).await.problem(404, "config-not-found");
+    let values = async |query: &str| {
+        client
+            .get(&format!("{SET}?view=values{query}"))
+            .await
+            .expect(200)
+    };
+    assert_eq!(
+        (values("&label=stable").await, values("").await),
+        (json!({"a": "2"}), json!({"a": "1"}))
+    );
+    client
+        .get(&format!("{SET}?label=other"))
+        .await
+        .problem(404, "config-not-found");
     let json = ("content-type", "application/json");
     let moves = async |etag: &str| {
         let headers = [json, ("if-match", etag)];
-        client.call(Method::PUT, &path, &headers, r#"{"version":1}"#).await
+        client
+            .call(Method::PUT, &path, &headers, r#"{"version":1}"#)
+            .await
     };
     moves(&etag).await.expect(200);
     moves(&etag).await.problem(412, "version-conflict");
-    let first = client.get(&format!("{SET}/labels?limit=1")).await.expect(200);
-    assert_eq!((&first["items"][0]["name"], &first["items"][0]["version"]), (&json!("live"), &json!(1)));
+    let first = client
+        .get(&format!("{SET}/labels?limit=1"))
+        .await
+        .expect(200);
+    assert_eq!(
+        (&first["items"][0]["name"], &first["items"][0]["version"]),
+        (&json!("live"), &json!(1))
+    );
     let token = first["next_page_token"].as_str().expect("there is more");
-    let rest = client.get(&format!("{SET}/labels?limit=1&page_token={token}")).await.expect(200);
-    assert_eq!((&rest["items"][0]["resource"], rest.get("next_page_token")), (&json!(path), None));
+    let rest = client
+        .get(&format!("{SET}/labels?limit=1&page_token={token}"))
+        .await
+        .expect(200);
+    assert_eq!(
+        (&rest["items"][0]["resource"], rest.get("next_page_token")),
+        (&json!(path), None)
+    );
     client.delete(&path).await.expect(204);
     client.get(&path).await.problem(404, "config-not-found");
     member.stop().await;
@@ -187,31 +346,73 @@ async fn a_label_moves_and_has_the_revision() {
 async fn a_schema_is_kept_with_the_release_that_satisfied_it() {
     let member = Member::start().await;
     let client = member.client;
-    let (path, releases) = (format!("{SET}/schema"), format!("{SET}/releases"));
-    client.put(&path, r#"{"type":7}"#).await.problem(422, "schema-violation");
-    client.put(&path, r#"{"properties": {"pool": {"type": "integer", "maximum": 100}}}"#).await.expect(204);
+    let path = format!("{SET}/schema");
+    let releases = format!("{SET}/releases");
+    client
+        .put(&path, r#"{"type":7}"#)
+        .await
+        .problem(422, "schema-violation");
+    client
+        .put(
+            &path,
+            r#"{"properties": {"pool": {"type": "integer", "maximum": 100}}}"#,
+        )
+        .await
+        .expect(204);
     let put = async |pool: &'static str| client.put(&format!("{SET}/draft/pool"), pool).await;
     put("7000").await.expect(201);
-    let problem = client.post(&releases, "").await.problem(422, "schema-violation");
+    let problem = client
+        .post(&releases, "")
+        .await
+        .problem(422, "schema-violation");
     assert_eq!(problem["errors"][0]["pointer"], "/pool");
     assert!(!problem.to_string().contains("7000"), "{problem}");
     put("7").await.expect(200);
-    let dry = client.post(&format!("{releases}?dry_run=true"), "").await.expect(200);
-    assert_eq!(dry["changes"], json!([{"op": "add", "path": "/pool", "value": 7}]));
-    client.get(&format!("{releases}/1")).await.problem(404, "config-not-found");
+    let dry = client
+        .post(&format!("{releases}?dry_run=true"), "")
+        .await
+        .expect(200);
+    assert_eq!(
+        dry["changes"],
+        json!([{"op": "add", "path": "/pool", "value": 7}])
+    );
+    client
+        .get(&format!("{releases}/1"))
+        .await
+        .problem(404, "config-not-found");
     client.post(&releases, "").await.expect(201);
-    let is_unchanged =
-        async || client.post(&format!("{releases}?dry_run=true"), "").await.expect(200)["unchanged"] == true;
+    let is_unchanged = async || {
+        client
+            .post(&format!("{releases}?dry_run=true"), "")
+            .await
+            .expect(200)["unchanged"]
+            == true
+    };
     assert!(is_unchanged().await);
     let too_large = json!({"changes": {"pool": 7000}}).to_string();
-    client.post(&releases, &too_large).await.problem(422, "schema-violation");
+    client
+        .post(&releases, &too_large)
+        .await
+        .problem(422, "schema-violation");
     client.put(&path, "{}").await.expect(204);
     assert!(!is_unchanged().await, "the schema belongs to the release");
-    client.put(&path, r#"{"required":["other"]}"#).await.expect(204);
-    client.post(&releases, "").await.problem(422, "schema-violation");
-    client.post(&releases, r#"{"rollback_to":1}"#).await.expect(201);
+    client
+        .put(&path, r#"{"required":["other"]}"#)
+        .await
+        .expect(204);
+    client
+        .post(&releases, "")
+        .await
+        .problem(422, "schema-violation");
+    client
+        .post(&releases, r#"{"rollback_to":1}"#)
+        .await
+        .expect(201);
     let schema = client.get(&format!("{path}?version=2")).await;
-    assert_eq!(schema.body, r#"{"properties": {"pool": {"type": "integer", "maximum": 100}}}"#, "as it was put");
+    assert_eq!(
+        schema.body, r#"{"properties": {"pool": {"type": "integer", "maximum": 100}}}"#,
+        "as it was put"
+    );
     member.stop().await;
 }
 
@@ -223,10 +424,15 @@ async fn a_reader_waits_until_there_is_something_else() {
     let etag = client.get(SET).await.header("etag").to_owned();
     let known = [("if-none-match", etag.as_str())];
     let path = format!("{SET}?wait=1ms");
-    assert_eq!(client.call(Method::GET, &path, &known, "").await.status, 304);
+    assert_eq!(
+        client.call(Method::GET, &path, &known, "").await.status,
+        304
+    );
     let waiting = tokio::spawn(async move {
         let known = [("if-none-match", etag.as_str())];
-        client.call(Method::GET, &format!("{SET}?wait=10m"), &known, "").await
+        client
+            .call(Method::GET, &format!("{SET}?wait=10m"), &known, "")
+            .await
     });
     publish(client, "base", json!({"b": "1"})).await;
     let answer = joined(waiting).await;
@@ -240,11 +446,17 @@ async fn a_reader_waits_until_there_is_something_else() {
 async fn a_reader_waits_for_the_first_release() {
     let member = Member::start().await;
     let client = member.client;
-    client.get(&format!("{SET}?wait=1ms")).await.problem(404, "config-not-found");
+    client
+        .get(&format!("{SET}?wait=1ms"))
+        .await
+        .problem(404, "config-not-found");
     let waiting = tokio::spawn(async move { client.get(&format!("{SET}?wait=10m")).await });
     publish(client, "base", json!({"b": "1"})).await;
     publish(client, "prod", json!({"a": "1"})).await;
-    assert_eq!(joined(waiting).await.expect(200)["values"], json!({"a": "1", "b": "1"}));
+    assert_eq!(
+        joined(waiting).await.expect(200)["values"],
+        json!({"a": "1", "b": "1"})
+    );
     member.stop().await;
 }
 
@@ -252,31 +464,90 @@ async fn a_reader_waits_for_the_first_release() {
 async fn a_secret_is_sealed_where_it_is_kept() {
     let member = Member::start().await;
     let client = member.client;
-    let secret = client.call(Method::PUT, &format!("{SET}/draft/password?secret=true"), &[], "hunter2").await;
+    let secret = client
+        .call(
+            Method::PUT,
+            &format!("{SET}/draft/password?secret=true"),
+            &[],
+            "hunter2",
+        )
+        .await;
     assert_eq!(secret.expect(201).get("value"), None);
     put_item(client, "prod", "user", "ann").await;
-    let release = client.post(&format!("{SET}/releases"), "").await.expect(201);
-    assert_eq!(release["changes"][0], json!({"op": "add", "path": "/password", "value": null}));
+    let release = client
+        .post(&format!("{SET}/releases"), "")
+        .await
+        .expect(201);
+    assert_eq!(
+        release["changes"][0],
+        json!({"op": "add", "path": "/password", "value": null})
+    );
     let all = model::RangeRequest::new(model::KeyRange::prefix("".into()));
-    let kept = member.handle().range(&model::Identity::default(), all).await.expect("all keys");
+    let kept = member
+        .handle()
+        .range(&model::Identity::default(), all)
+        .await
+        .expect("all keys");
     for kv in kept.kvs {
-        assert!(!kv.value.windows(7).any(|window| window == b"hunter2"), "{:?}", kv.key);
+        assert!(
+            !kv.value.windows(7).any(|window| window == b"hunter2"),
+            "{:?}",
+            kv.key
+        );
     }
     let hidden = client.get(&format!("{SET}?view=full")).await.expect(200);
-    assert_eq!((&hidden["values"], &hidden["secrets"]), (&json!({"user": "ann"}), &json!(["password"])));
-    assert_eq!(hidden["items"]["password"], json!({"secret": true, "layer": "prod"}));
+    assert_eq!(
+        (&hidden["values"], &hidden["secrets"]),
+        (&json!({"user": "ann"}), &json!(["password"]))
+    );
+    assert_eq!(
+        hidden["items"]["password"],
+        json!({"secret": true, "layer": "prod"})
+    );
     let shown = client.get(&format!("{SET}?secrets=reveal")).await;
     assert_eq!(shown.header("cache-control"), "no-store");
-    assert_eq!(shown.json()["values"], json!({"password": "hunter2", "user": "ann"}));
+    assert_eq!(
+        shown.json()["values"],
+        json!({"password": "hunter2", "user": "ann"})
+    );
     assert_eq!(shown.json().get("secrets"), None);
-    client.get(&format!("{SET}/draft/password")).await.problem(403, "secret-hidden");
-    assert_eq!(&*client.get(&format!("{SET}/draft/password?secrets=reveal")).await.body, b"hunter2");
+    client
+        .get(&format!("{SET}/draft/password"))
+        .await
+        .problem(403, "secret-hidden");
+    assert_eq!(
+        &*client
+            .get(&format!("{SET}/draft/password?secrets=reveal"))
+            .await
+            .body,
+        b"hunter2"
+    );
     let json = [("content-type", "application/json")];
-    client.call(Method::PATCH, &format!("{SET}/draft"), &json, r#"{"password":"hunter3"}"#).await.expect(200);
-    client.get(&format!("{SET}/draft/password")).await.problem(403, "secret-hidden");
+    client
+        .call(
+            Method::PATCH,
+            &format!("{SET}/draft"),
+            &json,
+            r#"{"password":"hunter3"}"#,
+        )
+        .await
+        .expect(200);
+    client
+        .get(&format!("{SET}/draft/password"))
+        .await
+        .problem(403, "secret-hidden");
     let exported = client.get("/v1/configs:export").await.expect(200);
-    let value = exported["sets"][0]["items"]["password"]["value"].as_str().expect("a text");
-    let copied = client.call(Method::PUT, &format!("{SET}/draft/other"), &[], value.to_owned()).await;
+    let value = exported["sets"][0]["items"]["password"]["value"]
+        .as_str()
+        .expect("a text");
+    let copied = client
+        .call(
+            Method::PUT,
+            &format!("{SET}/draft/other"),
+            &[],
+            value.to_owned(),
+        )
+        .await;
     copied.problem(409, "secret-unreadable");
     member.stop().await;
 }
@@ -286,26 +557,80 @@ async fn flags_are_evaluated_as_openfeature_asks() {
     let member = Member::start().await;
     let client = member.client;
     let flag = |on: &str| json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": on});
-    publish(client, "prod", json!({"checkout": flag("on"), "pool": 7, "limits": {"cpu": 2}})).await;
+    publish(
+        client,
+        "prod",
+        json!({"checkout": flag("on"), "pool": 7, "limits": {"cpu": 2}}),
+    )
+    .await;
     let flags = format!("{SET}/ofrep/v1/evaluate/flags");
     let context = r#"{"context":{"targetingKey":"web-1","zone":"a"}}"#;
-    let one = client.post(&format!("{flags}/checkout"), context).await.expect(200);
-    assert_eq!(one, json!({"key": "checkout", "value": true, "variant": "on", "reason": "STATIC"}));
-    assert_eq!(client.post(&format!("{flags}/none"), context).await.expect(404)["errorCode"], "FLAG_NOT_FOUND");
-    let number = client.post(&format!("{flags}/pool"), context).await.expect(422);
-    assert_eq!(number["errorDetails"], "a flag is an object with `state`, `variants` and `defaultVariant`");
-    assert_eq!(client.post(&format!("{flags}/limits"), context).await.expect(400)["errorCode"], "PARSE_ERROR");
+    let one = client
+        .post(&format!("{flags}/checkout"), context)
+        .await
+        .expect(200);
+    assert_eq!(
+        one,
+        json!({"key": "checkout", "value": true, "variant": "on", "reason": "STATIC"})
+    );
+    assert_eq!(
+        client
+            .post(&format!("{flags}/none"), context)
+            .await
+            .expect(404)["errorCode"],
+        "FLAG_NOT_FOUND"
+    );
+    let number = client
+        .post(&format!("{flags}/pool"), context)
+        .await
+        .expect(422);
+    assert_eq!(
+        number["errorDetails"],
+        "a flag is an object with `state`, `variants` and `defaultVariant`"
+    );
+    assert_eq!(
+        client
+            .post(&format!("{flags}/limits"), context)
+            .await
+            .expect(400)["errorCode"],
+        "PARSE_ERROR"
+    );
     let all = client.post(&flags, context).await;
     assert_eq!(all.expect(200)["flags"], json!([one]));
-    let stream = all.expect(200)["eventStreams"][0]["endpoint"]["requestUri"].as_str().unwrap().to_owned();
+    let stream = all.expect(200)["eventStreams"][0]["endpoint"]["requestUri"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     let json = ("content-type", "application/json");
     let known = [json, ("if-none-match", all.header("etag"))];
-    assert_eq!(client.call(Method::POST, &flags, &known, context).await.status, 304);
+    assert_eq!(
+        client
+            .call(Method::POST, &flags, &known, context)
+            .await
+            .status,
+        304
+    );
     let steps = json!([{"selector": {"zone": "a"}, "min_acks": 1}]);
-    let request = json!({"changes": {"checkout": flag("off")}, "rollout": {"steps": steps}}).to_string();
-    client.post(&format!("{SET}/releases"), &request).await.expect(201);
-    assert_eq!(client.post(&format!("{flags}/checkout"), context).await.expect(200)["value"], false);
-    assert_eq!(client.post(&format!("{flags}/checkout"), "").await.expect(200)["value"], true);
+    let request =
+        json!({"changes": {"checkout": flag("off")}, "rollout": {"steps": steps}}).to_string();
+    client
+        .post(&format!("{SET}/releases"), &request)
+        .await
+        .expect(201);
+    assert_eq!(
+        client
+            .post(&format!("{flags}/checkout"), context)
+            .await
+            .expect(200)["value"],
+        false
+    );
+    assert_eq!(
+        client
+            .post(&format!("{flags}/checkout"), "")
+            .await
+            .expect(200)["value"],
+        true
+    );
     // A client that starts the stream at the announced cursor gets the changes before it connected.
     let mut news = client.events(Method::GET, &stream, &[]).await;
     assert_eq!(news.next().await.data, json!({"type": "refetchEvaluation"}));
@@ -322,12 +647,18 @@ async fn flags_go_by_their_rules() {
     publish(client, "prod", json!({"checkout": flag})).await;
     let path = format!("{SET}/ofrep/v1/evaluate/flags/checkout");
     let value = async |context: Value| {
-        let evaluated = client.post(&path, &json!({"context": context}).to_string()).await.expect(200);
+        let evaluated = client
+            .post(&path, &json!({"context": context}).to_string())
+            .await
+            .expect(200);
         assert_eq!(evaluated["reason"], "TARGETING_MATCH", "{evaluated}");
         evaluated["value"].as_i64().unwrap()
     };
     // Targeting keys need not follow the naming rules of this API.
-    assert_eq!(value(json!({"zone": "a", "targetingKey": "ada/lovelace"})).await, 1);
+    assert_eq!(
+        value(json!({"zone": "a", "targetingKey": "ada/lovelace"})).await,
+        1
+    );
     let mut on = 0;
     for at in 0..40 {
         let context = json!({"targetingKey": format!("user-{at}")});

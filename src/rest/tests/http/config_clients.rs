@@ -7,12 +7,18 @@ use crate::support::{Client, Member};
 const SET: &str = "/v1/configs/shop/prod";
 
 async fn publish(client: Client, request: Value) {
-    client.post(&format!("{SET}/releases"), &request.to_string()).await.expect(201);
+    client
+        .post(&format!("{SET}/releases"), &request.to_string())
+        .await
+        .expect(201);
 }
 
 async fn report(client: Client, session: &str, name: &str, version: u64, zone: &str) -> Value {
     let report = json!({"session": session, "version": version, "status": "applied", "labels": {"zone": zone}});
-    client.put(&format!("{SET}/clients/{name}"), &report.to_string()).await.json()
+    client
+        .put(&format!("{SET}/clients/{name}"), &report.to_string())
+        .await
+        .json()
 }
 
 #[tokio::test]
@@ -24,12 +30,26 @@ async fn a_client_is_behind_its_own_expected_release() {
     for (name, zone) in [("web-1", "a"), ("web-2", "a"), ("web-3", "b")] {
         report(client, &session, name, 1, zone).await;
     }
-    let list = async |query: &str| client.get(&format!("{SET}/clients?{query}")).await.expect(200);
+    let list = async |query: &str| {
+        client
+            .get(&format!("{SET}/clients?{query}"))
+            .await
+            .expect(200)
+    };
     let names = |list: &Value| -> Vec<String> {
         let clients = list["items"].as_array().expect("clients").iter();
-        clients.map(|client| format!("{} {}", client["name"].as_str().unwrap(), client["expected"])).collect()
+        clients
+            .map(|client| {
+                format!(
+                    "{} {}",
+                    client["name"].as_str().unwrap(),
+                    client["expected"]
+                )
+            })
+            .collect()
     };
-    let steps = json!([{"selector": {"zone": "a"}, "min_acks": 2}, {"percent": 100, "min_acks": 3}]);
+    let steps =
+        json!([{"selector": {"zone": "a"}, "min_acks": 2}, {"percent": 100, "min_acks": 3}]);
     publish(client, json!({"rollout": {"steps": steps}})).await;
     assert_eq!(
         names(&list("behind=true").await),
@@ -41,11 +61,28 @@ async fn a_client_is_behind_its_own_expected_release() {
         report(client, &session, name, 2, "a").await;
     }
     let left = list("behind=true").await;
-    assert_eq!((names(&left), &left["behind"]), (vec!["web-3 2".to_owned()], &json!(1)));
-    assert_eq!(left["counts"], json!({"1": {"applied": 1}, "2": {"applied": 2}}));
-    assert_eq!(names(&list("behind=true&label=stable").await), [""; 0], "a missing label requires no release");
-    client.delete(&format!("/v1/sessions/{session}")).await.expect(204);
-    assert_eq!(list("").await["counts"], json!({}), "reports end with their sessions");
+    assert_eq!(
+        (names(&left), &left["behind"]),
+        (vec!["web-3 2".to_owned()], &json!(1))
+    );
+    assert_eq!(
+        left["counts"],
+        json!({"1": {"applied": 1}, "2": {"applied": 2}})
+    );
+    assert_eq!(
+        names(&list("behind=true&label=stable").await),
+        [""; 0],
+        "a missing label requires no release"
+    );
+    client
+        .delete(&format!("/v1/sessions/{session}"))
+        .await
+        .expect(204);
+    assert_eq!(
+        list("").await["counts"],
+        json!({}),
+        "reports end with their sessions"
+    );
     member.stop().await;
 }
 
@@ -56,12 +93,24 @@ async fn a_step_waits_for_nine_in_ten_of_its_clients() {
     let session = client.session().await;
     publish(client, json!({})).await;
     for number in 0..12 {
-        report(client, &session, &format!("web-{number}"), 1, if number < 2 { "a" } else { "b" }).await;
+        report(
+            client,
+            &session,
+            &format!("web-{number}"),
+            1,
+            if number < 2 { "a" } else { "b" },
+        )
+        .await;
     }
     let steps = json!([{"selector": {"zone": "a"}}, {"selector": {"zone": "none"}, "min_acks": 3}, {"percent": 100}]);
     publish(client, json!({"rollout": {"steps": steps}})).await;
     let rollout = client.get(&format!("{SET}/rollout")).await.expect(200);
-    let needed: Vec<_> = rollout["steps"].as_array().expect("steps").iter().map(|step| &step["min_acks"]).collect();
+    let needed: Vec<_> = rollout["steps"]
+        .as_array()
+        .expect("steps")
+        .iter()
+        .map(|step| &step["min_acks"])
+        .collect();
     assert_eq!(needed, [2, 3, 11]);
     member.stop().await;
 }
@@ -75,8 +124,15 @@ async fn the_first_step_reaches_a_client_even_in_a_small_fleet() {
     for name in ["web-1", "web-2", "web-3"] {
         report(client, &session, name, 1, "a").await;
     }
-    publish(client, json!({"rollout": {"steps": [{"percent": 1}, {"percent": 100}]}})).await;
-    let behind = client.get(&format!("{SET}/clients?behind=true")).await.expect(200);
+    publish(
+        client,
+        json!({"rollout": {"steps": [{"percent": 1}, {"percent": 100}]}}),
+    )
+    .await;
+    let behind = client
+        .get(&format!("{SET}/clients?behind=true"))
+        .await
+        .expect(200);
     assert_eq!(behind["behind"], 1);
     member.stop().await;
 }
@@ -90,12 +146,24 @@ async fn pages_show_one_revision() {
     for name in ["b", "d"] {
         report(client, &session, name, 1, "a").await;
     }
-    let first = client.get(&format!("{SET}/clients?limit=1")).await.expect(200);
+    let first = client
+        .get(&format!("{SET}/clients?limit=1"))
+        .await
+        .expect(200);
     report(client, &session, "c", 1, "a").await;
     let token = first["next_page_token"].as_str().expect("there is more");
-    let second = client.get(&format!("{SET}/clients?limit=1&page_token={token}")).await.expect(200);
-    assert_eq!((&first["items"][0]["name"], &second["items"][0]["name"]), (&json!("b"), &json!("d")));
-    assert_eq!((&second["revision"], second.get("next_page_token")), (&first["revision"], None));
+    let second = client
+        .get(&format!("{SET}/clients?limit=1&page_token={token}"))
+        .await
+        .expect(200);
+    assert_eq!(
+        (&first["items"][0]["name"], &second["items"][0]["name"]),
+        (&json!("b"), &json!("d"))
+    );
+    assert_eq!(
+        (&second["revision"], second.get("next_page_token")),
+        (&first["revision"], None)
+    );
     member.stop().await;
 }
 
@@ -105,15 +173,28 @@ async fn two_processes_cannot_report_under_one_name() {
     let member = Member::start().await;
     let client = member.client;
     publish(client, json!({})).await;
-    let (old, new) = (client.session().await, client.session().await);
+    let old = client.session().await;
+    let new = client.session().await;
     let first = report(client, &old, "web-1", 1, "a").await;
     assert_eq!(first["resource"], "/v1/configs/shop/prod/clients/web-1");
     assert!(first["since"].as_str().expect("a time").ends_with('Z'));
     let other = json!({"session": new, "version": 1, "status": "failed"}).to_string();
-    let conflict = client.put(&format!("{SET}/clients/web-1"), &other).await.problem(409, "client-conflict");
-    assert!(conflict["detail"].as_str().expect("a text").contains(&old), "{conflict}");
-    client.delete(&format!("/v1/sessions/{old}")).await.expect(204);
-    client.put(&format!("{SET}/clients/web-1"), &other).await.expect(201);
+    let conflict = client
+        .put(&format!("{SET}/clients/web-1"), &other)
+        .await
+        .problem(409, "client-conflict");
+    assert!(
+        conflict["detail"].as_str().expect("a text").contains(&old),
+        "{conflict}"
+    );
+    client
+        .delete(&format!("/v1/sessions/{old}"))
+        .await
+        .expect(204);
+    client
+        .put(&format!("{SET}/clients/web-1"), &other)
+        .await
+        .expect(201);
     member.stop().await;
 }
 
@@ -126,11 +207,24 @@ async fn a_failure_stays_until_a_newer_release_is_applied() {
         publish(client, json!({})).await;
     }
     let session = client.session().await;
-    let failed = json!({"session": session, "version": 2, "status": "failed", "error": "no memory"}).to_string();
-    client.put(&format!("{SET}/clients/web-1"), &failed).await.expect(201);
-    for (version, kept) in [(1, json!({"version": 2, "error": "no memory"})), (3, Value::Null), (1, Value::Null)] {
+    let failed =
+        json!({"session": session, "version": 2, "status": "failed", "error": "no memory"})
+            .to_string();
+    client
+        .put(&format!("{SET}/clients/web-1"), &failed)
+        .await
+        .expect(201);
+    for (version, kept) in [
+        (1, json!({"version": 2, "error": "no memory"})),
+        (3, Value::Null),
+        (1, Value::Null),
+    ] {
         let reported = report(client, &session, "web-1", version, "a").await;
-        assert_eq!((&reported["last_failure"], &reported["status"]), (&kept, &json!("applied")), "{version}");
+        assert_eq!(
+            (&reported["last_failure"], &reported["status"]),
+            (&kept, &json!("applied")),
+            "{version}"
+        );
     }
     member.stop().await;
 }
@@ -140,8 +234,14 @@ async fn a_session_reports_only_in_its_namespace() {
     let member = Member::start().await;
     let client = member.client;
     publish(client, json!({})).await;
-    let elsewhere = client.post("/v1/ns/pay/sessions", r#"{"ttl":"1m"}"#).await.expect(201);
+    let elsewhere = client
+        .post("/v1/ns/pay/sessions", r#"{"ttl":"1m"}"#)
+        .await
+        .expect(201);
     let report = json!({"session": elsewhere["id"], "version": 1, "status": "applied"}).to_string();
-    client.put(&format!("{SET}/clients/web-1"), &report).await.problem(404, "session-not-found");
+    client
+        .put(&format!("{SET}/clients/web-1"), &report)
+        .await
+        .problem(404, "session-not-found");
     member.stop().await;
 }

@@ -8,12 +8,22 @@ use crate::support::{Answer, Client, Member};
 const SET: &str = "/v1/configs/shop/prod";
 
 async fn publish(client: Client, request: Value) -> Answer {
-    client.post(&format!("{SET}/releases"), &request.to_string()).await
+    client
+        .post(&format!("{SET}/releases"), &request.to_string())
+        .await
 }
 
 async fn edit(client: Client, changes: Value) -> Value {
     let json = [("content-type", "application/json")];
-    client.call(Method::PATCH, &format!("{SET}/draft"), &json, changes.to_string()).await.expect(200)
+    client
+        .call(
+            Method::PATCH,
+            &format!("{SET}/draft"),
+            &json,
+            changes.to_string(),
+        )
+        .await
+        .expect(200)
 }
 
 async fn live(client: Client) -> Value {
@@ -21,7 +31,10 @@ async fn live(client: Client) -> Value {
 }
 
 async fn draft(client: Client) -> Value {
-    client.get(&format!("{SET}/draft?view=values")).await.expect(200)
+    client
+        .get(&format!("{SET}/draft?view=values"))
+        .await
+        .expect(200)
 }
 
 /// Lines 14 to 18 of the acceptance test of the API.
@@ -30,40 +43,97 @@ async fn a_configuration_is_edited_published_changed_and_taken_back() {
     let member = Member::start().await;
     let client = member.client;
     let edited = edit(client, json!({"pool.size": 50, "colour": "red"})).await;
-    assert_eq!([&edited["created"], &edited["replaced"], &edited["deleted"]], [2, 0, 0]);
+    assert_eq!(
+        [&edited["created"], &edited["replaced"], &edited["deleted"]],
+        [2, 0, 0]
+    );
     let missing = client.get(SET).await.problem(404, "config-not-found");
     let next_step = "nothing is published yet; publish the draft with \"quorate config publish shop/prod\" or POST /v1/configs/shop/prod/releases";
     assert_eq!(missing["detail"], next_step);
 
-    let first = publish(client, json!({"message": "first"})).await.expect(201);
-    assert_eq!((&first["version"], &first["label"]), (&json!(1), &json!("live")));
-    assert_eq!(live(client).await, json!({"colour": "red", "pool.size": 50}));
+    let first = publish(client, json!({"message": "first"}))
+        .await
+        .expect(201);
+    assert_eq!(
+        (&first["version"], &first["label"]),
+        (&json!(1), &json!("live"))
+    );
+    assert_eq!(
+        live(client).await,
+        json!({"colour": "red", "pool.size": 50})
+    );
 
     edit(client, json!({"pool.size": 999})).await;
-    let second = publish(client, json!({"changes": {"colour": "blue"}})).await.expect(201);
-    assert_eq!((&second["version"], &second["base"]), (&json!(2), &json!(1)));
-    assert_eq!(second["changes"], json!([{"op": "replace", "path": "/colour", "old": "red", "value": "blue"}]));
+    let second = publish(client, json!({"changes": {"colour": "blue"}}))
+        .await
+        .expect(201);
+    assert_eq!(
+        (&second["version"], &second["base"]),
+        (&json!(2), &json!(1))
+    );
+    assert_eq!(
+        second["changes"],
+        json!([{"op": "replace", "path": "/colour", "old": "red", "value": "blue"}])
+    );
 
     let third = publish(client, json!({"rollback_to": 1})).await.expect(201);
-    assert_eq!((&third["version"], &third["rollback_to"]), (&json!(3), &json!(1)));
-    assert_eq!(draft(client).await, json!({"colour": "red", "pool.size": 999}), "the edit stays, the blue does not");
-    assert_eq!(live(client).await, json!({"colour": "red", "pool.size": 50}));
+    assert_eq!(
+        (&third["version"], &third["rollback_to"]),
+        (&json!(3), &json!(1))
+    );
+    assert_eq!(
+        draft(client).await,
+        json!({"colour": "red", "pool.size": 999}),
+        "the edit stays, the blue does not"
+    );
+    assert_eq!(
+        live(client).await,
+        json!({"colour": "red", "pool.size": 50})
+    );
 
-    client.put("/v1/configs/shop/test/draft/a", "1").await.expect(201);
-    client.put("/v1/configs/other/prod/draft/a", "1").await.expect(201);
+    client
+        .put("/v1/configs/shop/test/draft/a", "1")
+        .await
+        .expect(201);
+    client
+        .put("/v1/configs/other/prod/draft/a", "1")
+        .await
+        .expect(201);
     let mut listed = Vec::new();
     let mut token = String::new();
     loop {
-        let page = client.get(&format!("/v1/configs?limit=2{token}")).await.expect(200);
+        let page = client
+            .get(&format!("/v1/configs?limit=2{token}"))
+            .await
+            .expect(200);
         listed.extend(page["items"].as_array().expect("items").clone());
-        let Some(next) = page["next_page_token"].as_str() else { break };
+        let Some(next) = page["next_page_token"].as_str() else {
+            break;
+        };
         token = format!("&page_token={next}");
     }
-    let urls: Vec<_> = listed.iter().map(|config| config["resource"].as_str().expect("a path")).collect();
-    assert_eq!(urls, ["/v1/configs/other/prod", "/v1/configs/shop/prod", "/v1/configs/shop/test"]);
-    let (prod, test) = (&listed[1], &listed[2]);
-    assert_eq!((&prod["app"], &prod["env"], &prod["version"]), (&json!("shop"), &json!("prod"), &json!(3)));
-    assert!(prod["released_at"].as_str().expect("a time").ends_with('Z') && test.get("version").is_none());
+    let urls: Vec<_> = listed
+        .iter()
+        .map(|config| config["resource"].as_str().expect("a path"))
+        .collect();
+    assert_eq!(
+        urls,
+        [
+            "/v1/configs/other/prod",
+            "/v1/configs/shop/prod",
+            "/v1/configs/shop/test"
+        ]
+    );
+    let prod = &listed[1];
+    let test = &listed[2];
+    assert_eq!(
+        (&prod["app"], &prod["env"], &prod["version"]),
+        (&json!("shop"), &json!("prod"), &json!(3))
+    );
+    assert!(
+        prod["released_at"].as_str().expect("a time").ends_with('Z')
+            && test.get("version").is_none()
+    );
     member.stop().await;
 }
 
@@ -74,25 +144,53 @@ async fn the_list_has_counts_for_each_configuration() {
     let listed = async || client.get("/v1/configs").await.expect(200)["items"][0].clone();
     edit(client, json!({"a": 1, "b": 1})).await;
     let unpublished = listed().await;
-    assert_eq!(["live", "newest", "rollout"].map(|field| unpublished.get(field)), [None; 3]);
-    assert_eq!((&unpublished["draft_changes"], &unpublished["flags"]), (&json!(2), &json!(0)));
+    assert_eq!(
+        ["live", "newest", "rollout"].map(|field| unpublished.get(field)),
+        [None; 3]
+    );
+    assert_eq!(
+        (&unpublished["draft_changes"], &unpublished["flags"]),
+        (&json!(2), &json!(0))
+    );
 
     let flag = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "off"});
     edit(client, json!({"beta": flag})).await;
-    publish(client, json!({"message": "first"})).await.expect(201);
-    publish(client, json!({"message": "try", "changes": {"a": 2}, "label": "canary"})).await.expect(201);
+    publish(client, json!({"message": "first"}))
+        .await
+        .expect(201);
+    publish(
+        client,
+        json!({"message": "try", "changes": {"a": 2}, "label": "canary"}),
+    )
+    .await
+    .expect(201);
     let session = client.session().await;
     let report = json!({"session": session, "version": 1, "status": "applied"}).to_string();
-    client.put(&format!("{SET}/clients/web-1"), &report).await.expect(201);
+    client
+        .put(&format!("{SET}/clients/web-1"), &report)
+        .await
+        .expect(201);
     let set = listed().await;
-    assert_eq!((&set["live"]["version"], &set["live"]["message"]), (&json!(1), &json!("first")));
-    assert_eq!((&set["newest"]["version"], &set["newest"]["message"]), (&json!(2), &json!("try")));
-    assert_eq!([&set["clients"], &set["flags"], &set["draft_changes"]], [1, 1, 0]);
+    assert_eq!(
+        (&set["live"]["version"], &set["live"]["message"]),
+        (&json!(1), &json!("first"))
+    );
+    assert_eq!(
+        (&set["newest"]["version"], &set["newest"]["message"]),
+        (&json!(2), &json!("try"))
+    );
+    assert_eq!(
+        [&set["clients"], &set["flags"], &set["draft_changes"]],
+        [1, 1, 0]
+    );
     edit(client, json!({"a": 7, "b": null, "c": 1})).await;
     assert_eq!(listed().await["draft_changes"], 3);
     edit(client, json!({"a": 1, "b": 1, "c": null})).await;
     assert_eq!(listed().await["draft_changes"], 0);
-    client.delete(&format!("/v1/sessions/{session}")).await.expect(204);
+    client
+        .delete(&format!("/v1/sessions/{session}"))
+        .await
+        .expect(204);
     assert_eq!(listed().await["clients"], 0);
     member.stop().await;
 }
@@ -102,28 +200,66 @@ async fn history_outlives_compaction() {
     let member = Member::start().await;
     let client = member.client;
     for value in ["1", "2", "3"] {
-        publish(client, json!({"message": value, "changes": {"a": value}})).await.expect(201);
+        publish(client, json!({"message": value, "changes": {"a": value}}))
+            .await
+            .expect(201);
     }
-    let (handle, now) = (member.handle(), member.handle().revision());
-    handle.maintenance().compact(model::Identity::default(), now, false).await.expect("a compaction");
+    let handle = member.handle();
+    let now = member.handle().revision();
+    handle
+        .maintenance()
+        .compact(model::Identity::default(), now, false)
+        .await
+        .expect("a compaction");
     publish(client, json!({"rollback_to": 1})).await.expect(201);
-    assert_eq!((live(client).await, draft(client).await), (json!({"a": "1"}), json!({"a": "1"})));
-    let list = client.get(&format!("{SET}/releases?limit=3")).await.expect(200);
-    let versions: Vec<_> = list["items"].as_array().unwrap().iter().map(|release| &release["version"]).collect();
+    assert_eq!(
+        (live(client).await, draft(client).await),
+        (json!({"a": "1"}), json!({"a": "1"}))
+    );
+    let list = client
+        .get(&format!("{SET}/releases?limit=3"))
+        .await
+        .expect(200);
+    let versions: Vec<_> = list["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|release| &release["version"])
+        .collect();
     assert_eq!(versions, [4, 3, 2]);
-    assert_eq!((&list["items"][0]["labels"], &list["items"][0]["item_count"]), (&json!(["live"]), &json!(1)));
+    assert_eq!(
+        (&list["items"][0]["labels"], &list["items"][0]["item_count"]),
+        (&json!(["live"]), &json!(1))
+    );
     let token = list["next_page_token"].as_str().expect("there is more");
-    let rest = client.get(&format!("{SET}/releases?limit=3&page_token={token}")).await.expect(200);
-    assert_eq!((&rest["items"][0]["version"], rest.get("next_page_token")), (&json!(1), None));
-    assert_eq!(client.get(&format!("{SET}/releases/2")).await.expect(200)["values"], json!({"a": "2"}));
+    let rest = client
+        .get(&format!("{SET}/releases?limit=3&page_token={token}"))
+        .await
+        .expect(200);
+    assert_eq!(
+        (&rest["items"][0]["version"], rest.get("next_page_token")),
+        (&json!(1), None)
+    );
+    assert_eq!(
+        client.get(&format!("{SET}/releases/2")).await.expect(200)["values"],
+        json!({"a": "2"})
+    );
     let diff = async |query: &str| client.get(&format!("{SET}/releases/{query}")).await;
-    assert_eq!(diff("3/diff?against=1").await.header("content-type"), "application/json-patch+json");
+    assert_eq!(
+        diff("3/diff?against=1").await.header("content-type"),
+        "application/json-patch+json"
+    );
     assert_eq!(
         diff("3/diff?against=1").await.json(),
         json!([{"op": "replace", "path": "/a", "old": "1", "value": "3"}])
     );
-    assert_eq!(diff("1/diff").await.json(), json!([{"op": "add", "path": "/a", "value": "1"}]));
-    publish(client, json!({"rollback_to": 9})).await.problem(404, "config-not-found");
+    assert_eq!(
+        diff("1/diff").await.json(),
+        json!([{"op": "add", "path": "/a", "value": "1"}])
+    );
+    publish(client, json!({"rollback_to": 9}))
+        .await
+        .problem(404, "config-not-found");
     member.stop().await;
 }
 
@@ -131,13 +267,39 @@ async fn history_outlives_compaction() {
 async fn changes_refer_to_the_live_release() {
     let member = Member::start().await;
     let client = member.client;
-    publish(client, json!({"changes": {"a": 1, "b": 1}})).await.expect(201);
-    let canary = publish(client, json!({"changes": {"a": 2}, "label": "canary"})).await.expect(201);
-    assert_eq!((&canary["base"], &canary["label"]), (&json!(1), &json!("canary")), "there was no canary before");
-    assert_eq!(client.get(&format!("{SET}?view=values&label=canary")).await.expect(200), json!({"a": 2, "b": 1}));
-    assert_eq!(draft(client).await, json!({"a": 1, "b": 1}), "changes for another label do not reach the draft");
-    let next = publish(client, json!({"changes": {"b": null}, "label": "canary"})).await.expect(201);
-    assert_eq!((&next["base"], &next["changes"]), (&json!(2), &json!([{"op": "remove", "path": "/b", "old": 1}])));
+    publish(client, json!({"changes": {"a": 1, "b": 1}}))
+        .await
+        .expect(201);
+    let canary = publish(client, json!({"changes": {"a": 2}, "label": "canary"}))
+        .await
+        .expect(201);
+    assert_eq!(
+        (&canary["base"], &canary["label"]),
+        (&json!(1), &json!("canary")),
+        "there was no canary before"
+    );
+    assert_eq!(
+        client
+            .get(&format!("{SET}?view=values&label=canary"))
+            .await
+            .expect(200),
+        json!({"a": 2, "b": 1})
+    );
+    assert_eq!(
+        draft(client).await,
+        json!({"a": 1, "b": 1}),
+        "changes for another label do not reach the draft"
+    );
+    let next = publish(client, json!({"changes": {"b": null}, "label": "canary"}))
+        .await
+        .expect(201);
+    assert_eq!(
+        (&next["base"], &next["changes"]),
+        (
+            &json!(2),
+            &json!([{"op": "remove", "path": "/b", "old": 1}])
+        )
+    );
     let patch = client.get(&format!("{SET}/releases/3/diff")).await.json();
     assert_eq!(patch, json!([{"op": "remove", "path": "/b", "old": 1}]));
     member.stop().await;
@@ -148,12 +310,21 @@ async fn a_release_follows_the_one_that_was_meant() {
     let member = Member::start().await;
     let client = member.client;
     let path = format!("{SET}/releases");
-    let publish_if = async |name: &str, value: &str| client.call(Method::POST, &path, &[(name, value)], "").await;
+    let publish_if = async |name: &str, value: &str| {
+        client.call(Method::POST, &path, &[(name, value)], "").await
+    };
     publish_if("if-none-match", "*").await.expect(201);
-    let conflict = publish_if("if-none-match", "*").await.problem(412, "version-conflict");
+    let conflict = publish_if("if-none-match", "*")
+        .await
+        .problem(412, "version-conflict");
     assert_eq!(conflict["current_version"], 1);
-    assert_eq!(publish_if("if-match", "\"1\"").await.header("etag"), "\"2\"");
-    publish_if("if-match", "\"1\"").await.problem(412, "version-conflict");
+    assert_eq!(
+        publish_if("if-match", "\"1\"").await.header("etag"),
+        "\"2\""
+    );
+    publish_if("if-match", "\"1\"")
+        .await
+        .problem(412, "version-conflict");
     member.stop().await;
 }
 
@@ -168,15 +339,29 @@ async fn exactly_the_reviewed_draft_is_published() {
         edit(client, change).await;
         for path in ["releases", "releases?dry_run=true"] {
             let request = json!({"draft_revision": reviewed}).to_string();
-            client.post(&format!("{SET}/{path}"), &request).await.problem(412, "version-conflict");
+            client
+                .post(&format!("{SET}/{path}"), &request)
+                .await
+                .problem(412, "version-conflict");
         }
     }
     let reviewed = review().await;
-    client.put("/v1/counters/other", r#"{"value":1}"#).await.expect(200);
-    publish(client, json!({"draft_revision": reviewed})).await.expect(201);
+    client
+        .put("/v1/counters/other", r#"{"value":1}"#)
+        .await
+        .expect(200);
+    publish(client, json!({"draft_revision": reviewed}))
+        .await
+        .expect(201);
     assert_eq!(live(client).await, json!({"a": 2}));
-    for request in [json!({"changes": {}, "rollback_to": 1}), json!({"items": {}}), json!({"from": "draft"})] {
-        publish(client, request).await.problem(400, "invalid-request");
+    for request in [
+        json!({"changes": {}, "rollback_to": 1}),
+        json!({"items": {}}),
+        json!({"from": "draft"}),
+    ] {
+        publish(client, request)
+            .await
+            .problem(400, "invalid-request");
     }
     member.stop().await;
 }
@@ -190,18 +375,36 @@ async fn a_value_that_a_client_could_not_use_does_not_come_back() {
     publish(client, json!({})).await.expect(201);
     edit(client, json!({"timeout": 0, "colour": "blue"})).await;
     let steps = json!([{"percent": 100, "min_acks": 2}]);
-    publish(client, json!({"rollout": {"steps": steps, "on_failure": "rollback"}})).await.expect(201);
+    publish(
+        client,
+        json!({"rollout": {"steps": steps, "on_failure": "rollback"}}),
+    )
+    .await
+    .expect(201);
     edit(client, json!({"colour": "green"})).await;
-    let report = json!({"session": client.session().await, "version": 2, "status": "failed"}).to_string();
-    client.put(&format!("{SET}/clients/web-1"), &report).await.expect(201);
+    let report =
+        json!({"session": client.session().await, "version": 2, "status": "failed"}).to_string();
+    client
+        .put(&format!("{SET}/clients/web-1"), &report)
+        .await
+        .expect(201);
     let rollout = client.get(&format!("{SET}/rollout")).await.expect(200);
     assert_eq!(rollout["state"], "rolled-back");
-    assert_eq!((&rollout["reverted"], &rollout["kept"]), (&json!(["timeout"]), &json!(["colour"])));
+    assert_eq!(
+        (&rollout["reverted"], &rollout["kept"]),
+        (&json!(["timeout"]), &json!(["colour"]))
+    );
     edit(client, json!({"other": 1})).await;
     publish(client, json!({})).await.expect(201);
-    assert_eq!(live(client).await, json!({"timeout": 5, "colour": "green", "other": 1}));
+    assert_eq!(
+        live(client).await,
+        json!({"timeout": 5, "colour": "green", "other": 1})
+    );
     let again = publish(client, json!({"rollback_to": 2})).await.expect(201);
-    assert_eq!(again["version"], 4, "a release that was taken back can be published again");
+    assert_eq!(
+        again["version"], 4,
+        "a release that was taken back can be published again"
+    );
     assert_eq!(live(client).await, json!({"timeout": 0, "colour": "blue"}));
     member.stop().await;
 }
@@ -210,17 +413,34 @@ async fn a_value_that_a_client_could_not_use_does_not_come_back() {
 async fn a_release_that_the_draft_may_lose_has_a_limit_for_its_changes() {
     let member = Member::start().await;
     let client = member.client;
-    publish(client, json!({"changes": {"a": 1}})).await.expect(201);
-    edit(client, (0..=2000).map(|number| (number.to_string(), 1)).collect()).await;
+    publish(client, json!({"changes": {"a": 1}}))
+        .await
+        .expect(201);
+    edit(
+        client,
+        (0..=2000).map(|number| (number.to_string(), 1)).collect(),
+    )
+    .await;
     let rollout = json!({"rollout": {"steps": [{"percent": 100, "min_acks": 9}]}});
-    publish(client, rollout.clone()).await.problem(409, "config-too-large");
+    publish(client, rollout.clone())
+        .await
+        .problem(409, "config-too-large");
     edit(client, json!({"0": null})).await;
     publish(client, rollout).await.expect(201);
-    client.post(&format!("{SET}/rollout/abort"), "").await.expect(200);
+    client
+        .post(&format!("{SET}/rollout/abort"), "")
+        .await
+        .expect(200);
     assert_eq!(draft(client).await, json!({"a": 1}));
-    edit(client, (0..=2000).map(|number| (number.to_string(), 1)).collect()).await;
+    edit(
+        client,
+        (0..=2000).map(|number| (number.to_string(), 1)).collect(),
+    )
+    .await;
     publish(client, json!({})).await.expect(201);
-    publish(client, json!({"rollback_to": 1})).await.problem(409, "config-too-large");
+    publish(client, json!({"rollback_to": 1}))
+        .await
+        .problem(409, "config-too-large");
     member.stop().await;
 }
 
@@ -234,22 +454,43 @@ async fn one_request_takes_the_place_of_a_rollout() {
     let rollout = json!({"rollout": {"steps": [{"percent": 100, "min_acks": 9}]}});
     publish(client, rollout.clone()).await.expect(201);
     let off = json!({"changes": {"checkout": false}});
-    assert_eq!(publish(client, off.clone()).await.problem(409, "rollout-active")["current_version"], 2);
+    assert_eq!(
+        publish(client, off.clone())
+            .await
+            .problem(409, "rollout-active")["current_version"],
+        2
+    );
     let urgent = json!({"changes": {"checkout": false}, "abort_rollout": true});
     let release = publish(client, urgent).await.expect(201);
-    assert_eq!((&release["version"], &release["base"]), (&json!(3), &json!(1)));
+    assert_eq!(
+        (&release["version"], &release["base"]),
+        (&json!(3), &json!(1))
+    );
     let aborted = client.get(&format!("{SET}/rollout")).await.expect(200);
-    assert_eq!((&aborted["state"], &aborted["reverted"]), (&json!("aborted"), &json!(["pool"])));
+    assert_eq!(
+        (&aborted["state"], &aborted["reverted"]),
+        (&json!("aborted"), &json!(["pool"]))
+    );
     let expected = json!({"checkout": false, "pool": 1});
-    assert_eq!((live(client).await, draft(client).await), (expected.clone(), expected.clone()));
+    assert_eq!(
+        (live(client).await, draft(client).await),
+        (expected.clone(), expected.clone())
+    );
     // A release of the draft does not have the changes of the aborted rollout either.
     edit(client, json!({"pool": 3})).await;
     publish(client, rollout).await.expect(201);
     edit(client, json!({"new": 1})).await;
-    publish(client, json!({"abort_rollout": true})).await.expect(201);
-    assert_eq!(live(client).await, json!({"checkout": false, "pool": 1, "new": 1}));
+    publish(client, json!({"abort_rollout": true}))
+        .await
+        .expect(201);
+    assert_eq!(
+        live(client).await,
+        json!({"checkout": false, "pool": 1, "new": 1})
+    );
     let nowhere = json!({"label": null, "abort_rollout": true});
-    publish(client, nowhere).await.problem(400, "invalid-request");
+    publish(client, nowhere)
+        .await
+        .problem(400, "invalid-request");
     member.stop().await;
 }
 
@@ -257,24 +498,43 @@ async fn one_request_takes_the_place_of_a_rollout() {
 async fn a_rollout_proceeds_by_the_reports_of_clients() {
     let member = Member::start().await;
     let client = member.client;
-    publish(client, json!({"changes": {"a": "1"}})).await.expect(201);
-    let steps = json!([{"selector": {"zone": "a"}, "min_acks": 1}, {"percent": 100, "min_acks": 2}]);
+    publish(client, json!({"changes": {"a": "1"}}))
+        .await
+        .expect(201);
+    let steps =
+        json!([{"selector": {"zone": "a"}, "min_acks": 1}, {"percent": 100, "min_acks": 2}]);
     let roll_out = async |value: &str| {
         let plan = json!({"steps": steps, "on_failure": "rollback"});
-        publish(client, json!({"changes": {"a": value}, "rollout": plan})).await.expect(201)
+        publish(client, json!({"changes": {"a": value}, "rollout": plan}))
+            .await
+            .expect(201)
     };
     roll_out("2").await;
-    publish(client, json!({})).await.problem(409, "rollout-active");
-    let read = async |query: &str| client.get(&format!("{SET}?view=values{query}")).await.expect(200);
+    publish(client, json!({}))
+        .await
+        .problem(409, "rollout-active");
+    let read = async |query: &str| {
+        client
+            .get(&format!("{SET}?view=values{query}"))
+            .await
+            .expect(200)
+    };
     assert_eq!(read("").await, json!({"a": "1"}));
-    assert_eq!(read("&client=web-1&client_labels=zone:a").await, json!({"a": "2"}));
+    assert_eq!(
+        read("&client=web-1&client_labels=zone:a").await,
+        json!({"a": "2"})
+    );
     assert_eq!(read("&client=web-2").await, json!({"a": "1"}));
     let session = client.session().await;
     let report = async |name: &str, version: u64, status: &str| {
         let body = json!({"session": session, "version": version, "status": status, "labels": {"zone": "a"}});
-        client.put(&format!("{SET}/clients/{name}"), &body.to_string()).await
+        client
+            .put(&format!("{SET}/clients/{name}"), &body.to_string())
+            .await
     };
-    report("web-1", 9, "applied").await.problem(404, "config-not-found");
+    report("web-1", 9, "applied")
+        .await
+        .problem(404, "config-not-found");
     let first = report("web-1", 2, "applied").await.expect(201);
     let again = report("web-1", 2, "applied").await.expect(200);
     assert_eq!(first, again, "a repetition changes nothing");
@@ -282,7 +542,10 @@ async fn a_rollout_proceeds_by_the_reports_of_clients() {
     assert_eq!(read("").await, json!({"a": "1"}));
     let rollout = async || client.get(&format!("{SET}/rollout")).await.expect(200);
     let running = rollout().await;
-    assert_eq!((&running["state"], &running["step"], &running["applied"]), (&json!("running"), &json!(2), &json!(1)));
+    assert_eq!(
+        (&running["state"], &running["step"], &running["applied"]),
+        (&json!("running"), &json!(2), &json!(1))
+    );
     report("web-2", 2, "applied").await.expect(201);
     assert_eq!(read("").await, json!({"a": "2"}), "the label has moved");
     assert_eq!(rollout().await["state"], "completed");
@@ -290,12 +553,23 @@ async fn a_rollout_proceeds_by_the_reports_of_clients() {
     control("pause").await.problem(409, "rollout-ended");
 
     roll_out("3").await;
-    assert_eq!(control("pause?version=3").await.expect(200)["state"], "paused");
-    control("resume?version=2").await.problem(412, "version-conflict");
+    assert_eq!(
+        control("pause?version=3").await.expect(200)["state"],
+        "paused"
+    );
+    control("resume?version=2")
+        .await
+        .problem(412, "version-conflict");
     assert_eq!(control("resume").await.expect(200)["state"], "running");
-    assert_eq!(read("&client=web-1&client_labels=zone:a").await, json!({"a": "3"}));
+    assert_eq!(
+        read("&client=web-1&client_labels=zone:a").await,
+        json!({"a": "3"})
+    );
     report("web-1", 3, "failed").await.expect(200);
     assert_eq!(rollout().await["state"], "rolled-back");
-    assert_eq!(read("&client=web-1&client_labels=zone:a").await, json!({"a": "2"}));
+    assert_eq!(
+        read("&client=web-1&client_labels=zone:a").await,
+        json!({"a": "2"})
+    );
     member.stop().await;
 }

@@ -10,7 +10,10 @@ use crate::support::{Client, Events, Member};
 const SET: &str = "/v1/configs/shop/prod";
 
 async fn publish(client: Client, request: Value) {
-    client.post(&format!("{SET}/releases"), &request.to_string()).await.expect(201);
+    client
+        .post(&format!("{SET}/releases"), &request.to_string())
+        .await
+        .expect(201);
 }
 
 async fn rollout(client: Client) -> Value {
@@ -20,7 +23,9 @@ async fn rollout(client: Client) -> Value {
 /// The event stream of a client that has applied the first release.
 async fn follow(client: Client) -> Events {
     publish(client, json!({"changes": {"a": "1"}})).await;
-    let mut events = client.events(Method::GET, &format!("{SET}/events"), &[]).await;
+    let mut events = client
+        .events(Method::GET, &format!("{SET}/events"), &[])
+        .await;
     events.expect("snapshot").await;
     events
 }
@@ -33,15 +38,26 @@ async fn a_step_bakes_before_the_next_begins() {
     let session = client.session().await;
     let roll_out = async |version: u64, bake: &str| {
         let steps = json!([{"percent": 100, "min_acks": 1, "bake": bake}]);
-        publish(client, json!({"changes": {"a": version}, "rollout": {"steps": steps}})).await;
-        let report = json!({"session": session, "version": version, "status": "applied"}).to_string();
+        publish(
+            client,
+            json!({"changes": {"a": version}, "rollout": {"steps": steps}}),
+        )
+        .await;
+        let report =
+            json!({"session": session, "version": version, "status": "applied"}).to_string();
         client.put(&format!("{SET}/clients/web-1"), &report).await
     };
     roll_out(2, "720h").await;
     let baking = rollout(client).await;
-    assert_eq!((&baking["state"], &baking["baking"]), (&json!("running"), &json!(true)));
+    assert_eq!(
+        (&baking["state"], &baking["baking"]),
+        (&json!("running"), &json!(true))
+    );
     assert_eq!(baking["steps"][0]["bake"], "2592000s");
-    client.post(&format!("{SET}/rollout/abort"), "").await.expect(200);
+    client
+        .post(&format!("{SET}/rollout/abort"), "")
+        .await
+        .expect(200);
     roll_out(3, "5ms").await;
     assert_eq!(
         events.expect("release").await.data["version"],
@@ -49,8 +65,12 @@ async fn a_step_bakes_before_the_next_begins() {
         "only the end of the bake time can have advanced the rollout"
     );
     assert_eq!(rollout(client).await["state"], "completed");
-    let endless = json!({"rollout": {"steps": [{"percent": 100, "min_acks": 1, "bake": "721h"}]}}).to_string();
-    client.post(&format!("{SET}/releases"), &endless).await.problem(400, "invalid-request");
+    let endless = json!({"rollout": {"steps": [{"percent": 100, "min_acks": 1, "bake": "721h"}]}})
+        .to_string();
+    client
+        .post(&format!("{SET}/releases"), &endless)
+        .await
+        .problem(400, "invalid-request");
     member.stop().await;
 }
 
@@ -59,21 +79,44 @@ async fn a_release_waits_for_its_time_and_can_be_called_off() {
     let member = Member::start().await;
     let client = member.client;
     let mut events = follow(client).await;
-    publish(client, json!({"changes": {"a": "2"}, "publish_at": "2999-01-01T01:00:00+01:00"})).await;
+    publish(
+        client,
+        json!({"changes": {"a": "2"}, "publish_at": "2999-01-01T01:00:00+01:00"}),
+    )
+    .await;
     let scheduled = rollout(client).await;
     assert_eq!(
         (&scheduled["state"], &scheduled["begins_at"]),
         (&json!("scheduled"), &json!("2999-01-01T00:00:00.000Z"))
     );
-    client.post(&format!("{SET}/releases"), "{}").await.problem(409, "rollout-active");
-    let aborted = client.post(&format!("{SET}/rollout/abort"), "").await.expect(200);
-    assert_eq!((&aborted["state"], &aborted["reverted"]), (&json!("aborted"), &json!(["a"])), "it leaves the draft");
-    let soon = (OffsetDateTime::now_utc() + Duration::seconds(3)).format(&Rfc3339).unwrap();
+    client
+        .post(&format!("{SET}/releases"), "{}")
+        .await
+        .problem(409, "rollout-active");
+    let aborted = client
+        .post(&format!("{SET}/rollout/abort"), "")
+        .await
+        .expect(200);
+    assert_eq!(
+        (&aborted["state"], &aborted["reverted"]),
+        (&json!("aborted"), &json!(["a"])),
+        "it leaves the draft"
+    );
+    let soon = (OffsetDateTime::now_utc() + Duration::seconds(3))
+        .format(&Rfc3339)
+        .unwrap();
     publish(client, json!({"changes": {"a": "3"}, "publish_at": soon})).await;
     assert_eq!(events.expect("release").await.data["version"], 3);
     assert!(OffsetDateTime::now_utc() >= OffsetDateTime::parse(&soon, &Rfc3339).unwrap());
-    for request in [json!({"publish_at": soon}), json!({"publish_at": "soon"}), json!({"publish_at": 7})] {
-        client.post(&format!("{SET}/releases"), &request.to_string()).await.problem(400, "invalid-request");
+    for request in [
+        json!({"publish_at": soon}),
+        json!({"publish_at": "soon"}),
+        json!({"publish_at": 7}),
+    ] {
+        client
+            .post(&format!("{SET}/releases"), &request.to_string())
+            .await
+            .problem(400, "invalid-request");
     }
     member.stop().await;
 }

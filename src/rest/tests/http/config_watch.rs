@@ -8,13 +8,17 @@ const SET: &str = "/v1/configs/shop/prod";
 
 async fn publish(client: Client, env: &str, changes: Value) -> i64 {
     let request = json!({"changes": changes}).to_string();
-    let answer = client.post(&format!("/v1/configs/shop/{env}/releases"), &request).await;
+    let answer = client
+        .post(&format!("/v1/configs/shop/{env}/releases"), &request)
+        .await;
     answer.expect(201);
     answer.header("revision").parse().expect("a revision")
 }
 
 async fn watch(client: Client, query: &str, headers: &[(&str, &str)]) -> Events {
-    client.events(http::Method::GET, &format!("{SET}/events?{query}"), headers).await
+    client
+        .events(http::Method::GET, &format!("{SET}/events?{query}"), headers)
+        .await
 }
 
 fn id(revision: i64) -> String {
@@ -28,7 +32,15 @@ fn text(value: &Value) -> &str {
 /// Type, key and value of each changed item.
 fn changes(data: &Value) -> Vec<(&str, &str, &Value)> {
     let changes = data["changes"].as_array().expect("changes").iter();
-    changes.map(|change| (text(&change["type"]), text(&change["key"]), &change["value"])).collect()
+    changes
+        .map(|change| {
+            (
+                text(&change["type"]),
+                text(&change["key"]),
+                &change["value"],
+            )
+        })
+        .collect()
 }
 
 #[tokio::test]
@@ -39,8 +51,14 @@ async fn a_release_is_one_event_for_all_its_changes() {
     let first = publish(client, "prod", json!({"b": "1", "c": "1"})).await;
     let mut events = watch(client, "view=full", &[]).await;
     let snapshot = events.expect("snapshot").await;
-    assert_eq!((snapshot.id, &snapshot.data["version"]), (id(first), &json!(1)));
-    assert_eq!(snapshot.data["values"], json!({"a": "base", "b": "1", "c": "1"}));
+    assert_eq!(
+        (snapshot.id, &snapshot.data["version"]),
+        (id(first), &json!(1))
+    );
+    assert_eq!(
+        snapshot.data["values"],
+        json!({"a": "base", "b": "1", "c": "1"})
+    );
     assert_eq!(
         snapshot.data["items"]["b"],
         json!({"value": "1", "encoding": "utf8",
@@ -49,17 +67,27 @@ async fn a_release_is_one_event_for_all_its_changes() {
     assert!(base < first);
     let second = publish(client, "prod", json!({"b": null, "c": "2", "d": "2"})).await;
     let release = events.expect("release").await;
-    assert_eq!((release.id, &release.data["version"], &release.data["label"]), (id(second), &json!(2), &json!("live")));
+    assert_eq!(
+        (release.id, &release.data["version"], &release.data["label"]),
+        (id(second), &json!(2), &json!("live"))
+    );
     let two = json!("2");
     assert_eq!(
         changes(&release.data),
-        [("put", "b", &json!("base")), ("put", "c", &two), ("put", "d", &two)],
+        [
+            ("put", "b", &json!("base")),
+            ("put", "c", &two),
+            ("put", "d", &two)
+        ],
         "without the item of the upper layer, that of the lower layer applies"
     );
     assert_eq!(release.data["changes"][1]["prev"]["value"], "1");
     let third = publish(client, "base", json!({"b": null})).await;
     let release = events.expect("release").await;
-    assert_eq!((release.id, changes(&release.data)), (id(third), vec![("delete", "b", &Value::Null)]));
+    assert_eq!(
+        (release.id, changes(&release.data)),
+        (id(third), vec![("delete", "b", &Value::Null)])
+    );
     member.stop().await;
 }
 
@@ -78,7 +106,10 @@ async fn a_resumed_stream_has_exactly_the_changes() {
         (format!("cursor={}", id(first)), vec![]),
         ("cursor=7.7".to_owned(), vec![("last-event-id", id(first))]),
     ] {
-        let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
+        let headers: Vec<_> = headers
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
+            .collect();
         let mut events = watch(client, &query, &headers).await;
         for revision in &expected {
             let release = events.expect("release").await;
@@ -90,7 +121,11 @@ async fn a_resumed_stream_has_exactly_the_changes() {
     let cursor = document["cursor"].as_str().expect("a text").to_owned();
     let mut events = watch(client, &format!("cursor={cursor}"), &[]).await;
     let next = publish(client, "prod", json!({"a": "5"})).await;
-    assert_eq!(events.expect("release").await.id, id(next), "a watch continues from the cursor of a document");
+    assert_eq!(
+        events.expect("release").await.id,
+        id(next),
+        "a watch continues from the cursor of a document"
+    );
     member.stop().await;
 }
 
@@ -100,17 +135,32 @@ async fn a_cursor_that_compaction_has_passed_is_a_reset() {
     let client = member.client;
     let first = publish(client, "prod", json!({"a": "1"})).await;
     let last = publish(client, "prod", json!({"a": "2"})).await;
-    let (handle, now) = (member.handle(), member.handle().revision());
-    handle.maintenance().compact(model::Identity::default(), now, false).await.expect("a compaction");
+    let handle = member.handle();
+    let now = member.handle().revision();
+    handle
+        .maintenance()
+        .compact(model::Identity::default(), now, false)
+        .await
+        .expect("a compaction");
     let mut events = watch(client, "", &[("last-event-id", &id(first))]).await;
     let reset = events.expect("reset").await;
-    assert_eq!((reset.id, &reset.data["reason"]), (id(last), &json!("compacted")));
-    assert_eq!((&reset.data["from"], &reset.data["to"]), (&json!(id(first)), &json!(id(last))));
+    assert_eq!(
+        (reset.id, &reset.data["reason"]),
+        (id(last), &json!("compacted"))
+    );
+    assert_eq!(
+        (&reset.data["from"], &reset.data["to"]),
+        (&json!(id(first)), &json!(id(last)))
+    );
     assert_eq!(reset.data["values"], json!({"a": "2"}));
     let next = publish(client, "prod", json!({"a": "3"})).await;
     assert_eq!(events.expect("release").await.id, id(next));
     let mut kept = watch(client, "", &[("last-event-id", &id(last))]).await;
-    assert_eq!(kept.expect("release").await.id, id(next), "the compact revision itself can still be read");
+    assert_eq!(
+        kept.expect("release").await.id,
+        id(next),
+        "the compact revision itself can still be read"
+    );
     member.stop().await;
 }
 
@@ -119,9 +169,17 @@ async fn a_cursor_of_another_history_is_a_reset() {
     let member = Member::start().await;
     let client = member.client;
     publish(client, "prod", json!({"a": "1"})).await;
-    for (cursor, reason) in [("7.1", "epoch"), (&*id(1_000_000), "future"), ("soon", "unknown")] {
+    for (cursor, reason) in [
+        ("7.1", "epoch"),
+        (&*id(1_000_000), "future"),
+        ("soon", "unknown"),
+    ] {
         let mut events = watch(client, "", &[("last-event-id", cursor)]).await;
-        assert_eq!(events.expect("reset").await.data["reason"], reason, "{cursor}");
+        assert_eq!(
+            events.expect("reset").await.data["reason"],
+            reason,
+            "{cursor}"
+        );
     }
     member.stop().await;
 }
@@ -133,11 +191,22 @@ async fn drafts_and_other_labels_cause_no_events() {
     publish(client, "prod", json!({"a": "1"})).await;
     let mut events = watch(client, "", &[]).await;
     events.expect("snapshot").await;
-    client.call(http::Method::PUT, &format!("{SET}/draft/a"), &[], "draft").await.expect(200);
+    client
+        .call(http::Method::PUT, &format!("{SET}/draft/a"), &[], "draft")
+        .await
+        .expect(200);
     let kept = json!({"changes": {"a": "2"}, "label": null}).to_string();
-    client.post(&format!("{SET}/releases"), &kept).await.expect(201);
-    client.put(&format!("{SET}/labels/other"), r#"{"version":2}"#).await.expect(201);
-    let moved = client.put(&format!("{SET}/labels/live"), r#"{"version":2}"#).await;
+    client
+        .post(&format!("{SET}/releases"), &kept)
+        .await
+        .expect(201);
+    client
+        .put(&format!("{SET}/labels/other"), r#"{"version":2}"#)
+        .await
+        .expect(201);
+    let moved = client
+        .put(&format!("{SET}/labels/live"), r#"{"version":2}"#)
+        .await;
     let release = events.expect("release").await;
     assert_eq!(release.id, id(moved.header("revision").parse().unwrap()));
     assert_eq!(changes(&release.data), [("put", "a", &json!("2"))]);
@@ -153,16 +222,27 @@ async fn a_client_gets_a_release_with_its_step_of_the_rollout() {
     let mut second = watch(client, "client=web-2", &[]).await;
     first.expect("snapshot").await;
     second.expect("snapshot").await;
-    let steps = json!([{"selector": {"zone": "a"}, "min_acks": 1}, {"percent": 100, "min_acks": 2}]);
+    let steps =
+        json!([{"selector": {"zone": "a"}, "min_acks": 1}, {"percent": 100, "min_acks": 2}]);
     let request = json!({"changes": {"a": "2"}, "rollout": {"steps": steps}}).to_string();
-    client.post(&format!("{SET}/releases"), &request).await.expect(201);
+    client
+        .post(&format!("{SET}/releases"), &request)
+        .await
+        .expect(201);
     assert_eq!(first.expect("release").await.data["version"], 2);
     let session = client.session().await;
     let report = json!({"session": session, "version": 2, "status": "applied"}).to_string();
     let acked = client.put(&format!("{SET}/clients/web-1"), &report).await;
     let release = second.expect("release").await;
-    assert_eq!(release.id, id(acked.header("revision").parse().unwrap()), "the client's report has completed the step");
-    client.post(&format!("{SET}/rollout/abort"), "").await.expect(200);
+    assert_eq!(
+        release.id,
+        id(acked.header("revision").parse().unwrap()),
+        "the client's report has completed the step"
+    );
+    client
+        .post(&format!("{SET}/rollout/abort"), "")
+        .await
+        .expect(200);
     for events in [&mut first, &mut second] {
         assert_eq!(events.expect("release").await.data["version"], 1);
     }
@@ -180,9 +260,15 @@ async fn a_slow_client_gets_the_newest_state_once() {
     let mut events = watch(client, "", &[]).await;
     events.expect("snapshot").await;
     for number in 1..40 {
-        last = publish(client, "prod", json!({"a": number.to_string(), "large": format!("{number}{large}")})).await;
+        last = publish(
+            client,
+            "prod",
+            json!({"a": number.to_string(), "large": format!("{number}{large}")}),
+        )
+        .await;
     }
-    let (mut told, mut coalesced) = (vec![id(first)], false);
+    let mut told = vec![id(first)];
+    let mut coalesced = false;
     while told.last() != Some(&id(last)) {
         let release = events.expect("release").await;
         coalesced |= release.data["coalesced"] == true;
@@ -208,7 +294,10 @@ async fn releases_and_events_count_as_followed_keys() {
     publish(client, "prod", json!({"a": "2"})).await;
     assert_eq!(events.expect("problem").await.data["status"], 429);
     drop(all);
-    assert_eq!(watch(client, "", &[]).await.expect("snapshot").await.data["version"], 2);
+    assert_eq!(
+        watch(client, "", &[]).await.expect("snapshot").await.data["version"],
+        2
+    );
     member.stop().await;
 }
 
@@ -219,7 +308,10 @@ async fn lines_of_json_are_the_same_events() {
     let first = publish(client, "prod", json!({"a": "1"})).await;
     let mut lines = watch(client, "", &[("accept", "application/x-ndjson")]).await;
     let line: Value = serde_json::from_str(&lines.line().await).expect("JSON");
-    assert_eq!((&line["event"], &line["id"]), (&json!("snapshot"), &json!(id(first))));
+    assert_eq!(
+        (&line["event"], &line["id"]),
+        (&json!("snapshot"), &json!(id(first)))
+    );
     member.stop().await;
 }
 
@@ -231,7 +323,11 @@ async fn a_stopping_member_sends_goaway_with_a_delay() {
     events.expect("snapshot").await;
     member.begin_to_stop();
     let goaway = events.expect("goaway").await;
-    assert!(seconds(&goaway.data["retry_after"]) <= 3.0, "{}", goaway.data);
+    assert!(
+        seconds(&goaway.data["retry_after"]) <= 3.0,
+        "{}",
+        goaway.data
+    );
     assert!(events.is_over().await);
     member.stop().await;
 }

@@ -15,11 +15,20 @@ fn candidate(session: &str) -> String {
 
 async fn proclaim(client: Client, token: &str, value: &'static str) -> Answer {
     let headers = [("if-match", token), ("content-type", "text/plain")];
-    client.call(Method::PUT, &format!("{SHARDS}/value"), &headers, value).await
+    client
+        .call(Method::PUT, &format!("{SHARDS}/value"), &headers, value)
+        .await
 }
 
 async fn resign(client: Client, session: &str, token: &str) -> Answer {
-    client.call(Method::DELETE, &candidate(session), &[("if-match", token)], "").await
+    client
+        .call(
+            Method::DELETE,
+            &candidate(session),
+            &[("if-match", token)],
+            "",
+        )
+        .await
 }
 
 /// Returns when this many candidates are waiting.
@@ -30,7 +39,10 @@ async fn until_waiting(client: Client, waiting: i64) {
         if state["waiting"] == waiting {
             return;
         }
-        assert!(tokio::time::Instant::now() < deadline, "{waiting} shall wait, but: {state}");
+        assert!(
+            tokio::time::Instant::now() < deadline,
+            "{waiting} shall wait, but: {state}"
+        );
     }
 }
 
@@ -39,33 +51,66 @@ async fn a_leader_is_elected_with_a_new_session_in_one_step() {
     let member = Member::start().await;
     let client = member.client;
     assert_eq!(client.get(SHARDS).await.expect(200)["leader"], Value::Null);
-    let document = r#"{"value":"10.0.0.7:80","content_type":"text/plain","ttl":"30s","name":"billing-7"}"#;
+    let document =
+        r#"{"value":"10.0.0.7:80","content_type":"text/plain","ttl":"30s","name":"billing-7"}"#;
     let answer = client.post(CANDIDATES, document).await;
     let candidacy = answer.expect(201);
     let session = candidacy["session"].as_str().unwrap();
-    assert_eq!((&candidacy["state"], &candidacy["ttl"]), (&"leader".into(), &"30s".into()));
-    assert_eq!(candidacy["etcd_key"], format!("/default/elections/shards/{session}"));
+    assert_eq!(
+        (&candidacy["state"], &candidacy["ttl"]),
+        (&"leader".into(), &"30s".into())
+    );
+    assert_eq!(
+        candidacy["etcd_key"],
+        format!("/default/elections/shards/{session}")
+    );
     assert_eq!(answer.header("location"), candidate(session));
     assert_eq!(answer.header("etag"), format!("\"{}\"", candidacy["token"]));
-    assert_eq!(answer.header("revision"), candidacy["token"].to_string(), "one step is one revision");
+    assert_eq!(
+        answer.header("revision"),
+        candidacy["token"].to_string(),
+        "one step is one revision"
+    );
 
     let leader = &client.get(SHARDS).await.expect(200)["leader"];
-    assert_eq!((&leader["session"], &leader["name"]), (&session.into(), &"billing-7".into()));
-    assert_eq!((&leader["value"], &leader["content_type"]), (&"10.0.0.7:80".into(), &"text/plain".into()));
+    assert_eq!(
+        (&leader["session"], &leader["name"]),
+        (&session.into(), &"billing-7".into())
+    );
+    assert_eq!(
+        (&leader["value"], &leader["content_type"]),
+        (&"10.0.0.7:80".into(), &"text/plain".into())
+    );
     assert_eq!(leader["token"], candidacy["token"]);
-    assert!(leader["since"].is_string() && leader["expires_in"].is_string(), "{leader}");
+    assert!(
+        leader["since"].is_string() && leader["expires_in"].is_string(),
+        "{leader}"
+    );
 
-    let again =
-        async || client.put(&candidate(session), r#"{"value":"10.0.0.7:80","content_type":"text/plain"}"#).await;
+    let again = async || {
+        client
+            .put(
+                &candidate(session),
+                r#"{"value":"10.0.0.7:80","content_type":"text/plain"}"#,
+            )
+            .await
+    };
     let found = again().await;
-    assert_eq!(found.expect(200)["token"], candidacy["token"], "a repetition is safe");
+    assert_eq!(
+        found.expect(200)["token"],
+        candidacy["token"],
+        "a repetition is safe"
+    );
     assert_eq!(
         again().await.header("revision"),
         found.header("revision"),
         "and writes nothing from the second time on"
     );
     client.delete(&candidate(session)).await.expect(204);
-    client.get(&format!("/v1/sessions/{session}")).await.problem(404, "session-not-found");
+    client
+        .get(&format!("/v1/sessions/{session}"))
+        .await
+        .problem(404, "session-not-found");
     member.stop().await;
 }
 
@@ -73,23 +118,49 @@ async fn a_leader_is_elected_with_a_new_session_in_one_step() {
 async fn leadership_passes_to_the_next_candidate() {
     let member = Member::start().await;
     let client = member.client;
-    let (first, second) = (client.session().await, client.session().await);
-    let led = client.put(&candidate(&first), r#"{"value":"one"}"#).await.expect(201);
+    let first = client.session().await;
+    let second = client.session().await;
+    let led = client
+        .put(&candidate(&first), r#"{"value":"one"}"#)
+        .await
+        .expect(201);
     let queued = client.put(&candidate(&second), r#"{"value":"two"}"#).await;
-    assert_eq!((queued.header("retry-after"), queued.header("etag")), ("1", ""));
+    assert_eq!(
+        (queued.header("retry-after"), queued.header("etag")),
+        ("1", "")
+    );
     let queued = queued.expect(202);
-    assert_eq!((&queued["state"], &queued["position"], queued.get("token")), (&"candidate".into(), &1.into(), None));
-    assert_eq!((&queued["leader"]["value"], &queued["leader"]["token"]), (&"one".into(), &led["token"]));
-    assert_eq!(client.get(&candidate(&second)).await.expect(200)["position"], 1);
+    assert_eq!(
+        (&queued["state"], &queued["position"], queued.get("token")),
+        (&"candidate".into(), &1.into(), None)
+    );
+    assert_eq!(
+        (&queued["leader"]["value"], &queued["leader"]["token"]),
+        (&"one".into(), &led["token"])
+    );
+    assert_eq!(
+        client.get(&candidate(&second)).await.expect(200)["position"],
+        1
+    );
 
     let path = format!("{}?wait=30s", candidate(&second));
     let waiting = tokio::spawn(async move { client.get(&path).await });
-    resign(client, &first, "\"1\"").await.problem(412, "not-leader");
-    resign(client, &first, &format!("\"{}\"", led["token"])).await.expect(204);
+    resign(client, &first, "\"1\"")
+        .await
+        .problem(412, "not-leader");
+    resign(client, &first, &format!("\"{}\"", led["token"]))
+        .await
+        .expect(204);
     let elected = joined(waiting).await.expect(200);
     assert_eq!(elected["state"], "leader");
-    assert!(elected["token"].as_i64() > led["token"].as_i64(), "tokens rise with every change of the leader");
-    assert_eq!(client.get(SHARDS).await.expect(200)["leader"]["token"], elected["token"]);
+    assert!(
+        elected["token"].as_i64() > led["token"].as_i64(),
+        "tokens rise with every change of the leader"
+    );
+    assert_eq!(
+        client.get(SHARDS).await.expect(200)["leader"]["token"],
+        elected["token"]
+    );
     member.stop().await;
 }
 
@@ -104,11 +175,18 @@ async fn a_candidate_that_is_gone_is_answered_at_once_and_never_leads() {
         let path = candidate(&second);
         let waiting = tokio::spawn(async move { client.put(&path, r#"{"wait":"5m"}"#).await });
         until_waiting(client, 1).await;
-        let gone = if withdraws { candidate(&second) } else { format!("/v1/sessions/{second}") };
+        let gone = if withdraws {
+            candidate(&second)
+        } else {
+            format!("/v1/sessions/{second}")
+        };
         client.delete(&gone).await.expect(204);
         joined(waiting).await.problem(409, "claim-lost");
     }
-    client.delete(&format!("/v1/sessions/{first}")).await.expect(204);
+    client
+        .delete(&format!("/v1/sessions/{first}"))
+        .await
+        .expect(204);
     assert_eq!(client.get(SHARDS).await.expect(200)["leader"], Value::Null);
     member.stop().await;
 }
@@ -117,7 +195,10 @@ async fn a_candidate_that_is_gone_is_answered_at_once_and_never_leads() {
 async fn a_candidate_that_hangs_up_withdraws() {
     let member = Member::start().await;
     let client = member.client;
-    client.put(&candidate(&client.session().await), "").await.expect(201);
+    client
+        .put(&candidate(&client.session().await), "")
+        .await
+        .expect(201);
     let path = candidate(&client.session().await);
     let waiting = tokio::spawn(async move { client.put(&path, r#"{"wait":"5m"}"#).await });
     until_waiting(client, 1).await;
@@ -130,23 +211,50 @@ async fn a_candidate_that_hangs_up_withdraws() {
 async fn only_the_present_leader_proclaims() {
     let member = Member::start().await;
     let client = member.client;
-    let (first, second) = (client.session().await, client.session().await);
-    let old = client.put(&candidate(&first), r#"{"value":"one"}"#).await.expect(201)["token"].to_string();
-    client.put(&candidate(&second), r#"{"value":"two"}"#).await.expect(202);
+    let first = client.session().await;
+    let second = client.session().await;
+    let old = client
+        .put(&candidate(&first), r#"{"value":"one"}"#)
+        .await
+        .expect(201)["token"]
+        .to_string();
+    client
+        .put(&candidate(&second), r#"{"value":"two"}"#)
+        .await
+        .expect(202);
     let quoted = |token: &str| format!("\"{token}\"");
     let value = format!("{SHARDS}/value");
-    client.call(Method::PUT, &value, &[], "x").await.problem(428, "precondition-required");
-    client.call(Method::PUT, &value, &[("if-match", "*")], "x").await.problem(400, "invalid-request");
-    proclaim(client, "\"1\"", "early").await.problem(412, "not-leader");
+    client
+        .call(Method::PUT, &value, &[], "x")
+        .await
+        .problem(428, "precondition-required");
+    client
+        .call(Method::PUT, &value, &[("if-match", "*")], "x")
+        .await
+        .problem(400, "invalid-request");
+    proclaim(client, "\"1\"", "early")
+        .await
+        .problem(412, "not-leader");
     let answer = proclaim(client, &quoted(&old), "uno").await;
     let leader = answer.expect(200);
-    assert_eq!((&leader["value"], &leader["content_type"]), (&"uno".into(), &"text/plain".into()));
-    assert_eq!((leader["token"].to_string(), answer.header("etag")), (old.clone(), &*quoted(&old)));
+    assert_eq!(
+        (&leader["value"], &leader["content_type"]),
+        (&"uno".into(), &"text/plain".into())
+    );
+    assert_eq!(
+        (leader["token"].to_string(), answer.header("etag")),
+        (old.clone(), &*quoted(&old))
+    );
 
     client.delete(&candidate(&first)).await.expect(204);
-    let late = proclaim(client, &quoted(&old), "late").await.problem(412, "not-leader");
+    let late = proclaim(client, &quoted(&old), "late")
+        .await
+        .problem(412, "not-leader");
     let leader = client.get(SHARDS).await.expect(200)["leader"].clone();
-    assert_eq!((&late["current_token"], &leader["value"]), (&leader["token"], &"two".into()));
+    assert_eq!(
+        (&late["current_token"], &leader["value"]),
+        (&leader["token"], &"two".into())
+    );
     member.stop().await;
 }
 
@@ -154,30 +262,62 @@ async fn only_the_present_leader_proclaims() {
 async fn a_stream_has_every_leader_and_every_vacancy() {
     let member = Member::start().await;
     let client = member.client;
-    let mut events = client.events(Method::GET, &format!("{SHARDS}/events"), &[]).await;
+    let mut events = client
+        .events(Method::GET, &format!("{SHARDS}/events"), &[])
+        .await;
     events.expect("no-leader").await;
     let known = events.expect("candidates").await;
     assert_eq!(known.data["candidates"], serde_json::json!([]));
 
-    let (first, second) = (client.session().await, client.session().await);
-    let token = client.put(&candidate(&first), r#"{"value":"one"}"#).await.expect(201)["token"].clone();
+    let first = client.session().await;
+    let second = client.session().await;
+    let token = client
+        .put(&candidate(&first), r#"{"value":"one"}"#)
+        .await
+        .expect(201)["token"]
+        .clone();
     let leader = events.expect("leader").await;
-    assert_eq!((&leader.data["value"], &leader.data["token"]), (&"one".into(), &token));
-    client.put(&candidate(&second), r#"{"value":"two"}"#).await.expect(202);
+    assert_eq!(
+        (&leader.data["value"], &leader.data["token"]),
+        (&"one".into(), &token)
+    );
+    client
+        .put(&candidate(&second), r#"{"value":"two"}"#)
+        .await
+        .expect(202);
     let candidates = events.expect("candidates").await;
     assert_eq!(candidates.data["candidates"][0]["session"], second);
-    proclaim(client, &format!("\"{token}\""), "uno").await.expect(200);
+    proclaim(client, &format!("\"{token}\""), "uno")
+        .await
+        .expect(200);
     assert_eq!(events.expect("proclaimed").await.data["value"], "uno");
 
-    client.delete(&format!("/v1/sessions/{first}")).await.expect(204);
+    client
+        .delete(&format!("/v1/sessions/{first}"))
+        .await
+        .expect(204);
     let taken_over = events.expect("leader").await;
-    assert_eq!((taken_over.data["value"].as_str(), taken_over.id.as_str()), (Some("two"), ""), "not complete yet");
+    assert_eq!(
+        (taken_over.data["value"].as_str(), taken_over.id.as_str()),
+        (Some("two"), ""),
+        "not complete yet"
+    );
     events.expect("candidates").await;
     client.delete(&candidate(&second)).await.expect(204);
     events.expect("no-leader").await;
 
-    let mut again = client.events(Method::GET, &format!("{SHARDS}/events"), &[("last-event-id", &leader.id)]).await;
-    assert_eq!(again.expect("candidates").await.id, candidates.id, "the changes after the cursor, each once");
+    let mut again = client
+        .events(
+            Method::GET,
+            &format!("{SHARDS}/events"),
+            &[("last-event-id", &leader.id)],
+        )
+        .await;
+    assert_eq!(
+        again.expect("candidates").await.id,
+        candidates.id,
+        "the changes after the cursor, each once"
+    );
     again.expect("proclaimed").await;
     member.stop().await;
 }
@@ -186,11 +326,23 @@ async fn a_stream_has_every_leader_and_every_vacancy() {
 async fn an_unusable_cursor_gets_a_reset() {
     let member = Member::start().await;
     let client = member.client;
-    client.put(&candidate(&client.session().await), r#"{"value":"one"}"#).await.expect(201);
+    client
+        .put(&candidate(&client.session().await), r#"{"value":"one"}"#)
+        .await
+        .expect(201);
     let revision = member.handle().revision();
-    member.handle().maintenance().compact(model::Identity::default(), revision, false).await.unwrap();
+    member
+        .handle()
+        .maintenance()
+        .compact(model::Identity::default(), revision, false)
+        .await
+        .unwrap();
     let compacted = format!("{}.1", crate::support::EPOCH);
-    for (cursor, reason) in [(compacted.as_str(), "compacted"), ("7.1", "epoch"), ("x", "unknown")] {
+    for (cursor, reason) in [
+        (compacted.as_str(), "compacted"),
+        ("7.1", "epoch"),
+        ("x", "unknown"),
+    ] {
         let path = format!("{SHARDS}/events?cursor={cursor}");
         let mut events = client.events(Method::GET, &path, &[]).await;
         assert_eq!(events.expect("reset").await.data["reason"], reason);
@@ -205,20 +357,53 @@ async fn etcds_own_candidates_stand_in_the_same_line() {
     let member = Member::start().await;
     let client = member.client;
     let handle = member.handle();
-    let (_, lease, _) = handle.leases().grant(model::Identity::default(), LeaseId::new(0xbeef), 60).await.unwrap();
+    let (_, lease, _) = handle
+        .leases()
+        .grant(model::Identity::default(), LeaseId::new(0xbeef), 60)
+        .await
+        .unwrap();
     let key = "/default/elections/shards/beef";
-    let put = PutRequest { key: key.into(), value: vec![0xff].into(), lease, ..PutRequest::default() };
+    let put = PutRequest {
+        key: key.into(),
+        value: vec![0xff].into(),
+        lease,
+        ..PutRequest::default()
+    };
     handle.put(model::Identity::default(), put).await.unwrap();
     let leader = client.get(SHARDS).await.expect(200)["leader"].clone();
-    assert_eq!((&leader["session"], &leader["value"]), (&"beef".into(), &"/w==".into()));
+    assert_eq!(
+        (&leader["session"], &leader["value"]),
+        (&"beef".into(), &"/w==".into())
+    );
     assert_eq!(leader["encoding"], "base64");
-    client.put(&candidate(&client.session().await), "").await.expect(202);
-    let gone = model::DeleteRequest { range: KeyRange::Single(key.into()), prev_kv: false };
-    handle.delete(model::Identity::default(), gone).await.unwrap();
-    assert_ne!(client.get(SHARDS).await.expect(200)["leader"]["session"], "beef");
+    client
+        .put(&candidate(&client.session().await), "")
+        .await
+        .expect(202);
+    let gone = model::DeleteRequest {
+        range: KeyRange::Single(key.into()),
+        prev_kv: false,
+    };
+    handle
+        .delete(model::Identity::default(), gone)
+        .await
+        .unwrap();
+    assert_ne!(
+        client.get(SHARDS).await.expect(200)["leader"]["session"],
+        "beef"
+    );
 
-    let elsewhere = client.post("/v1/ns/-/elections/my%2Felection/candidates", r#"{"ttl":"1m"}"#).await.expect(201);
-    assert_eq!(elsewhere["etcd_key"], format!("my/election/{}", elsewhere["session"].as_str().unwrap()));
+    let elsewhere = client
+        .post(
+            "/v1/ns/-/elections/my%2Felection/candidates",
+            r#"{"ttl":"1m"}"#,
+        )
+        .await
+        .expect(201);
+    assert_eq!(
+        elsewhere["etcd_key"],
+        format!("my/election/{}", elsewhere["session"].as_str().unwrap())
+    );
     member.stop().await;
 }
 
@@ -235,12 +420,27 @@ async fn invalid_requests_are_refused() {
         r#"{"priority":1}"#,
         r#"{"auto_requeue":true}"#,
     ] {
-        client.put(&candidate(&session), document).await.problem(400, "invalid-request");
+        client
+            .put(&candidate(&session), document)
+            .await
+            .problem(400, "invalid-request");
     }
-    client.put(&candidate("new"), "").await.problem(400, "invalid-request");
-    client.post(CANDIDATES, r#"{"value":"a"}"#).await.problem(400, "invalid-request");
-    client.put(&candidate("1"), "").await.problem(404, "session-not-found");
-    client.get(&candidate(&session)).await.problem(404, "claim-not-found");
+    client
+        .put(&candidate("new"), "")
+        .await
+        .problem(400, "invalid-request");
+    client
+        .post(CANDIDATES, r#"{"value":"a"}"#)
+        .await
+        .problem(400, "invalid-request");
+    client
+        .put(&candidate("1"), "")
+        .await
+        .problem(404, "session-not-found");
+    client
+        .get(&candidate(&session))
+        .await
+        .problem(404, "claim-not-found");
     client.delete(&candidate(&session)).await.expect(204);
     member.stop().await;
 }
@@ -248,11 +448,25 @@ async fn invalid_requests_are_refused() {
 /// Writes a candidate and the record of its media type directly.
 async fn forge_leader(member: &Member, value: Vec<u8>, media_type: Vec<u8>) {
     let put = |key: &'static str, value: Vec<u8>| {
-        model::Op::Put(PutRequest { key: key.into(), value: value.into(), ..PutRequest::default() })
+        model::Op::Put(PutRequest {
+            key: key.into(),
+            value: value.into(),
+            ..PutRequest::default()
+        })
     };
-    let success = vec![put("/default/elections/shards/0", value), put("/default/_meta/elections/shards/0", media_type)];
-    let txn = model::TxnRequest { success, ..Default::default() };
-    member.handle().txn(model::Identity::default(), txn).await.expect("a transaction");
+    let success = vec![
+        put("/default/elections/shards/0", value),
+        put("/default/_meta/elections/shards/0", media_type),
+    ];
+    let txn = model::TxnRequest {
+        success,
+        ..Default::default()
+    };
+    member
+        .handle()
+        .txn(model::Identity::default(), txn)
+        .await
+        .expect("a transaction");
 }
 
 #[tokio::test]
@@ -261,7 +475,11 @@ async fn a_long_media_type_from_a_direct_write_is_left_out() {
     for (bytes, is_shown) in [(256, true), (257, false)] {
         forge_leader(&member, Vec::new(), vec![b'a'; bytes]).await;
         let election = member.client.get(SHARDS).await.expect(200);
-        assert_eq!(election["leader"]["content_type"].is_string(), is_shown, "{election}");
+        assert_eq!(
+            election["leader"]["content_type"].is_string(),
+            is_shown,
+            "{election}"
+        );
     }
     member.stop().await;
 }
@@ -274,10 +492,19 @@ async fn the_first_event_of_a_stream_counts_for_the_user() {
     // The limit has room for the request, and the keys then exceed it.
     let most = member
         .handle()
-        .reserve_followed(&model::Identity::default(), b"default", (256 << 20) - 50_000)
+        .reserve_followed(
+            &model::Identity::default(),
+            b"default",
+            (256 << 20) - 50_000,
+        )
         .expect("the first reservation");
     member.client.get(&path).await.expect(429);
     drop(most);
-    member.client.events(Method::GET, &path, &[]).await.line().await;
+    member
+        .client
+        .events(Method::GET, &path, &[])
+        .await
+        .line()
+        .await;
     member.stop().await;
 }

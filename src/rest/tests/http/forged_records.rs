@@ -7,9 +7,24 @@ use crate::support::Member;
 
 /// Writes a key below the default namespace.
 async fn forge(member: &Member, key: &str, value: &str) {
-    let (key, value) = (format!("/default/{key}").into(), value.to_owned().into());
-    let success = vec![Op::Put(PutRequest { key, value, ..PutRequest::default() })];
-    member.handle().txn(Identity::default(), TxnRequest { success, ..TxnRequest::default() }).await.expect("a write");
+    let key = format!("/default/{key}").into();
+    let value = value.to_owned().into();
+    let success = vec![Op::Put(PutRequest {
+        key,
+        value,
+        ..PutRequest::default()
+    })];
+    member
+        .handle()
+        .txn(
+            Identity::default(),
+            TxnRequest {
+                success,
+                ..TxnRequest::default()
+            },
+        )
+        .await
+        .expect("a write");
 }
 
 /// An array of small objects. Each has 7 bytes as text, and about 700 bytes when it is parsed.
@@ -28,11 +43,14 @@ fn length(list: &Value) -> usize {
 
 /// The numbers of entries in `field` on all pages. `path` has a query.
 async fn pages(member: &Member, path: &str, field: &str) -> Vec<usize> {
-    let (mut lengths, mut next) = (Vec::new(), path.to_owned());
+    let mut lengths = Vec::new();
+    let mut next = path.to_owned();
     loop {
         let page = member.client.get(&next).await.expect(200);
         lengths.push(length(&page[field]));
-        let Some(token) = page["next_page_token"].as_str() else { return lengths };
+        let Some(token) = page["next_page_token"].as_str() else {
+            return lengths;
+        };
         next = format!("{path}&page_token={token}");
     }
 }
@@ -40,9 +58,19 @@ async fn pages(member: &Member, path: &str, field: &str) -> Vec<usize> {
 #[tokio::test]
 async fn a_record_that_is_too_large_is_unreadable() {
     let member = Member::start().await;
-    forge(&member, "locks/x/1f", &format!(r#"{{"meta":{{"m":{}}}}}"#, objects(3000))).await;
-    let labels: serde_json::Map<String, Value> = (0..1000).map(|label| (label.to_string(), json!(""))).collect();
-    for record in [json!({"name": "n".repeat(257)}), json!({"name": "n", "labels": labels})] {
+    forge(
+        &member,
+        "locks/x/1f",
+        &format!(r#"{{"meta":{{"m":{}}}}}"#, objects(3000)),
+    )
+    .await;
+    let labels: serde_json::Map<String, Value> = (0..1000)
+        .map(|label| (label.to_string(), json!("")))
+        .collect();
+    for record in [
+        json!({"name": "n".repeat(257)}),
+        json!({"name": "n", "labels": labels}),
+    ] {
         forge(&member, "_sessions/1f", &record.to_string()).await;
         let holder = &member.client.get("/v1/locks/x").await.expect(200)["holder"];
         assert!(holder["session"] == "1f" && holder["meta"].is_null() && holder["name"].is_null());
@@ -53,14 +81,34 @@ async fn a_record_that_is_too_large_is_unreadable() {
 #[tokio::test]
 async fn the_largest_records_of_the_api_are_readable() {
     let member = Member::start().await;
-    let labels = (0..64).map(|label| (format!("{label:02}{}", "\"".repeat(230)), json!("\"".repeat(256))));
-    let session = json!({"ttl": "60s", "name": "\"".repeat(256), "labels": labels.collect::<Value>()});
-    let opened = member.client.post("/v1/sessions", &session.to_string()).await.expect(201);
+    let labels = (0..64).map(|label| {
+        (
+            format!("{label:02}{}", "\"".repeat(230)),
+            json!("\"".repeat(256)),
+        )
+    });
+    let session =
+        json!({"ttl": "60s", "name": "\"".repeat(256), "labels": labels.collect::<Value>()});
+    let opened = member
+        .client
+        .post("/v1/sessions", &session.to_string())
+        .await
+        .expect(201);
     let claim = json!({"meta": {"m": vec![0; 2044]}});
-    let path = format!("/v1/locks/x/claims/{}", opened["id"].as_str().expect("an id"));
-    member.client.put(&path, &claim.to_string()).await.expect(201);
+    let path = format!(
+        "/v1/locks/x/claims/{}",
+        opened["id"].as_str().expect("an id")
+    );
+    member
+        .client
+        .put(&path, &claim.to_string())
+        .await
+        .expect(201);
     let holder = &member.client.get("/v1/locks/x").await.expect(200)["holder"];
-    assert_eq!((&holder["meta"], &holder["name"]), (&claim["meta"], &session["name"]));
+    assert_eq!(
+        (&holder["meta"], &holder["name"]),
+        (&claim["meta"], &session["name"])
+    );
     member.stop().await;
 }
 
@@ -72,8 +120,14 @@ async fn a_page_of_large_claims_ends_early() {
         forge(&member, &format!("locks/x/{number}"), &record).await;
         forge(&member, &format!("rw-locks/x/write/{number}"), &record).await;
     }
-    assert_eq!(pages(&member, "/v1/locks/x?limit=100", "queue").await, [6, 3]);
-    assert_eq!(pages(&member, "/v1/rw-locks/x?limit=100", "queue").await, [5, 4]);
+    assert_eq!(
+        pages(&member, "/v1/locks/x?limit=100", "queue").await,
+        [6, 3]
+    );
+    assert_eq!(
+        pages(&member, "/v1/rw-locks/x?limit=100", "queue").await,
+        [5, 4]
+    );
     member.stop().await;
 }
 
@@ -83,11 +137,23 @@ async fn lists_of_large_values_end_early() {
     for key in ["a/1", "b/1", "c/1", "c/2", "c/3", "c/4"] {
         forge(&member, &format!("elections/{key}"), &control_characters()).await;
     }
-    assert_eq!(pages(&member, "/v1/elections?limit=100", "items").await, [2, 1]);
-    assert_eq!(pages(&member, "/v1/resources?kind=elections", "items").await, [2, 1]);
+    assert_eq!(
+        pages(&member, "/v1/elections?limit=100", "items").await,
+        [2, 1]
+    );
+    assert_eq!(
+        pages(&member, "/v1/resources?kind=elections", "items").await,
+        [2, 1]
+    );
     let election = member.client.get("/v1/elections/c").await.expect(200);
-    assert_eq!((length(&election["candidates"]), &election["waiting"]), (2, &json!(3)));
-    let mut events = member.client.events(http::Method::GET, "/v1/events?kind=elections", &[]).await;
+    assert_eq!(
+        (length(&election["candidates"]), &election["waiting"]),
+        (2, &json!(3))
+    );
+    let mut events = member
+        .client
+        .events(http::Method::GET, "/v1/events?kind=elections", &[])
+        .await;
     assert_eq!(length(&events.expect("part").await.data["items"]), 2);
     assert_eq!(length(&events.expect("snapshot").await.data["items"]), 1);
     member.stop().await;
@@ -97,7 +163,12 @@ async fn lists_of_large_values_end_early() {
 async fn a_group_shows_a_part_of_its_large_members() {
     let member = Member::start().await;
     for number in 1..=9 {
-        forge(&member, &format!("groups/g/{number}"), &control_characters()).await;
+        forge(
+            &member,
+            &format!("groups/g/{number}"),
+            &control_characters(),
+        )
+        .await;
     }
     let group = member.client.get("/v1/groups/g").await.expect(200);
     assert_eq!((length(&group["members"]), &group["size"]), (8, &json!(9)));
@@ -108,17 +179,41 @@ async fn a_group_shows_a_part_of_its_large_members() {
 async fn json_that_needs_too_much_memory_is_not_parsed_at_once() {
     let member = Member::start().await;
     for key in ["a", "b"] {
-        forge(&member, &format!("config/shop/prod/items/{key}"), &objects(100_000)).await;
-        forge(&member, &format!("config/shop/prod/meta/{key}"), r#"{"content_type":"application/json"}"#).await;
+        forge(
+            &member,
+            &format!("config/shop/prod/items/{key}"),
+            &objects(100_000),
+        )
+        .await;
+        forge(
+            &member,
+            &format!("config/shop/prod/meta/{key}"),
+            r#"{"content_type":"application/json"}"#,
+        )
+        .await;
     }
-    member.client.get("/v1/configs/shop/prod/draft").await.problem(409, "config-too-large");
+    member
+        .client
+        .get("/v1/configs/shop/prod/draft")
+        .await
+        .problem(409, "config-too-large");
     let keys = "/v1/kv?prefix=/default/config/shop/prod/items/&encoding=json";
     for path in [keys, &format!("{keys}&delimiter=/")] {
         assert_eq!(pages(&member, path, "items").await, [1, 1]);
     }
-    let release = json!({"items": {"a": {"value": objects(100_000), "content_type": "application/json"}}});
-    forge(&member, "config/shop/prod/releases/0000000000000001", &release.to_string()).await;
-    member.client.get("/v1/configs/shop/prod?version=1").await.problem(409, "config-too-large");
+    let release =
+        json!({"items": {"a": {"value": objects(100_000), "content_type": "application/json"}}});
+    forge(
+        &member,
+        "config/shop/prod/releases/0000000000000001",
+        &release.to_string(),
+    )
+    .await;
+    member
+        .client
+        .get("/v1/configs/shop/prod?version=1")
+        .await
+        .problem(409, "config-too-large");
     member.stop().await;
 }
 
@@ -127,14 +222,31 @@ async fn exports_count_schemas_and_imports_count_their_answers() {
     let member = Member::start().await;
     // The estimate does not need valid JSON, so the test does not spend time on parsing.
     forge(&member, "config/other/prod/schema", &"{".repeat(500_000)).await;
-    member.client.get("/v1/configs:export?app=other").await.problem(409, "config-too-large");
+    member
+        .client
+        .get("/v1/configs:export?app=other")
+        .await
+        .problem(409, "config-too-large");
     let value = "x".repeat(1_000_000);
     for number in 0..36 {
-        forge(&member, &format!("config/shop/e{}/items/{number}", number % 3), &value).await;
+        forge(
+            &member,
+            &format!("config/shop/e{}/items/{number}", number % 3),
+            &value,
+        )
+        .await;
     }
     let sets = ["e0", "e1", "e2"].map(|env| json!({"app": "shop", "env": env}));
     let import = json!({"sets": sets}).to_string();
-    member.client.post("/v1/configs:import?mode=replace&dry_run=true", &import).await.problem(409, "config-too-large");
-    member.client.post("/v1/configs:import?dry_run=true", &import).await.expect(200);
+    member
+        .client
+        .post("/v1/configs:import?mode=replace&dry_run=true", &import)
+        .await
+        .problem(409, "config-too-large");
+    member
+        .client
+        .post("/v1/configs:import?dry_run=true", &import)
+        .await
+        .expect(200);
     member.stop().await;
 }

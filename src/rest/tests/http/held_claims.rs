@@ -11,7 +11,14 @@ use crate::support::{Answer, Client, KEEP, Member, joined};
 const ORDERS: &str = "/v1/locks/orders";
 
 async fn call(client: Client, method: Method, path: &str, document: &'static str) -> Answer {
-    client.call(method, path, &[("content-type", "application/json")], document).await
+    client
+        .call(
+            method,
+            path,
+            &[("content-type", "application/json")],
+            document,
+        )
+        .await
 }
 
 /// The second request can arrive at another member: the log, through which both go, decides.
@@ -19,7 +26,10 @@ async fn call(client: Client, method: Method, path: &str, document: &'static str
 async fn a_place_that_another_request_has_reported_is_kept() {
     let member = Member::start().await;
     let client = member.client;
-    client.put(&format!("{ORDERS}/claims/{}", client.session().await), "").await.expect(201);
+    client
+        .put(&format!("{ORDERS}/claims/{}", client.session().await), "")
+        .await
+        .expect(201);
     let mine = format!("{ORDERS}/claims/{}", client.session().await);
     let path = mine.clone();
     let abandoned = tokio::spawn(async move { client.put(&path, r#"{"wait":"5m"}"#).await });
@@ -34,18 +44,32 @@ async fn a_place_that_another_request_has_reported_is_kept() {
     }
     let revision = member.handle().revision();
     client.put(&mine, KEEP).await.expect(202);
-    assert_eq!(member.handle().revision(), revision, "repetitions write nothing");
+    assert_eq!(
+        member.handle().revision(),
+        revision,
+        "repetitions write nothing"
+    );
     member.stop().await;
 }
 
 #[tokio::test]
 async fn an_unreported_place_is_released() {
     let member = Member::start().await;
-    let (client, handle) = (member.client, member.handle());
+    let client = member.client;
+    let handle = member.handle();
     let lease = LeaseId::new(i64::from_str_radix(&client.session().await, 16).unwrap());
-    let lock = ClaimRequest::mutex("/default/locks/orders/".into(), SessionRequest::Existing(lease));
+    let lock = ClaimRequest::mutex(
+        "/default/locks/orders/".into(),
+        SessionRequest::Existing(lease),
+    );
     // The client disconnects after the command was sent.
-    let claim = handle.locks().claim(Identity::default(), ClaimRequest { keep_place: false, ..lock });
+    let claim = handle.locks().claim(
+        Identity::default(),
+        ClaimRequest {
+            keep_place: false,
+            ..lock
+        },
+    );
     assert!(futures::poll!(pin!(claim)).is_pending());
     let next = format!("{ORDERS}/claims/{}", client.session().await);
     client.put(&next, r#"{"wait":"20s"}"#).await.expect(201);
@@ -55,21 +79,35 @@ async fn an_unreported_place_is_released() {
 #[tokio::test]
 async fn a_question_about_a_past_claim_ends_no_later_one() {
     let member = Member::start().await;
-    let (client, handle) = (member.client, member.handle());
-    let (holder, waiter) = (client.session().await, client.session().await);
-    let (holds, waits) = (format!("{ORDERS}/claims/{holder}"), format!("{ORDERS}/claims/{waiter}"));
+    let client = member.client;
+    let handle = member.handle();
+    let holder = client.session().await;
+    let waiter = client.session().await;
+    let holds = format!("{ORDERS}/claims/{holder}");
+    let waits = format!("{ORDERS}/claims/{waiter}");
     client.put(&holds, "").await.expect(201);
     client.put(&waits, KEEP).await.expect(202);
     let lease = LeaseId::new(i64::from_str_radix(&waiter, 16).unwrap());
-    let lock = node::Claimable::Mutex { prefix: "/default/locks/orders/".into() };
-    let gone = handle.locks().claim_of(&Identity::default(), &lock, lease).await.unwrap().unwrap();
+    let lock = node::Claimable::Mutex {
+        prefix: "/default/locks/orders/".into(),
+    };
+    let gone = handle
+        .locks()
+        .claim_of(&Identity::default(), &lock, lease)
+        .await
+        .unwrap()
+        .unwrap();
     client.delete(&waits).await.expect(204);
     let path = waits.clone();
     let waiting = tokio::spawn(async move { client.put(&path, r#"{"wait":"1m"}"#).await });
     client.until_waiting("orders", 1).await;
     // Gives the waiting request time to start watching its claim.
     client.get(&format!("{waits}?wait=20ms")).await.expect(200);
-    handle.locks().wait_until_decided(&Identity::default(), &gone).await.unwrap();
+    handle
+        .locks()
+        .wait_until_decided(&Identity::default(), &gone)
+        .await
+        .unwrap();
     client.delete(&holds).await.expect(204);
     assert_eq!(joined(waiting).await.expect(201)["state"], "held");
     member.stop().await;
@@ -81,21 +119,41 @@ async fn a_session_lives_as_long_as_a_request_waits_for_it() {
     let client = member.client;
     let holds = format!("{ORDERS}/claims/{}", client.session().await);
     client.put(&holds, "").await.expect(201);
-    let short = async || client.post("/v1/sessions", r#"{"ttl":"3s"}"#).await.expect(201)["id"].clone();
-    let (mine, other) = (short().await, short().await);
-    let claim = |session: &serde_json::Value| format!("{ORDERS}/claims/{}", session.as_str().unwrap());
-    let (path, polled) = (claim(&mine), claim(&other));
+    let short = async || {
+        client
+            .post("/v1/sessions", r#"{"ttl":"3s"}"#)
+            .await
+            .expect(201)["id"]
+            .clone()
+    };
+    let mine = short().await;
+    let other = short().await;
+    let claim =
+        |session: &serde_json::Value| format!("{ORDERS}/claims/{}", session.as_str().unwrap());
+    let path = claim(&mine);
+    let polled = claim(&other);
     client.put(&polled, KEEP).await.expect(202);
     let waiting = tokio::spawn(async move { client.put(&path, r#"{"wait":"1m"}"#).await });
     client.until_waiting("orders", 2).await;
     let document = r#"{"ttl":"3s","wait":"1m","keep_place":true}"#;
-    let opened = tokio::spawn(async move { client.post(&format!("{ORDERS}/claims"), document).await });
-    assert_eq!(client.get(&format!("{polled}?wait=5s")).await.expect(200)["state"], "queued", "longer than its TTL");
+    let opened =
+        tokio::spawn(async move { client.post(&format!("{ORDERS}/claims"), document).await });
+    assert_eq!(
+        client.get(&format!("{polled}?wait=5s")).await.expect(200)["state"],
+        "queued",
+        "longer than its TTL"
+    );
     client.delete(&polled).await.expect(204);
     client.delete(&holds).await.expect(204);
     for claim in [waiting, opened] {
         let held = joined(claim).await.expect(201);
-        client.delete(&format!("{ORDERS}/claims/{}", held["session"].as_str().unwrap())).await.expect(204);
+        client
+            .delete(&format!(
+                "{ORDERS}/claims/{}",
+                held["session"].as_str().unwrap()
+            ))
+            .await
+            .expect(204);
     }
     member.stop().await;
 }
@@ -109,12 +167,22 @@ async fn a_session_that_holds_twice_has_one_token_and_releases_with_the_last_hol
     let second = client.put(&path, r#"{"hold":"inner"}"#).await.expect(200);
     assert_eq!((first.get("holds"), &second["holds"]), (None, &2.into()));
     assert_eq!(first["token"], second["token"]);
-    assert_eq!(client.put(&path, r#"{"hold":"inner"}"#).await.expect(200)["holds"], 2, "a retry counts once");
+    assert_eq!(
+        client.put(&path, r#"{"hold":"inner"}"#).await.expect(200)["holds"],
+        2,
+        "a retry counts once"
+    );
     for _ in 0..2 {
-        client.delete(&format!("{path}?hold=inner")).await.expect(204);
+        client
+            .delete(&format!("{path}?hold=inner"))
+            .await
+            .expect(204);
         assert!(client.get(&path).await.expect(200).get("holds").is_none());
     }
-    client.delete(&format!("{path}?hold=outer")).await.expect(204);
+    client
+        .delete(&format!("{path}?hold=outer"))
+        .await
+        .expect(204);
     client.get(&path).await.problem(404, "claim-not-found");
     member.stop().await;
 }
@@ -124,15 +192,37 @@ async fn a_claim_can_change_its_metadata() {
     let member = Member::start().await;
     let client = member.client;
     let path = format!("{ORDERS}/claims/{}", client.session().await);
-    call(client, Method::PATCH, &path, r#"{"meta":{"pod":"b"}}"#).await.problem(404, "claim-not-found");
-    let held = client.put(&path, r#"{"meta":{"pod":"a"}}"#).await.expect(201);
-    let patched = call(client, Method::PATCH, &path, r#"{"meta":{"pod":"b"}}"#).await.expect(200);
-    assert_eq!((&patched["meta"]["pod"], &patched["token"]), (&"b".into(), &held["token"]));
-    assert_eq!(client.get(ORDERS).await.expect(200)["holder"]["meta"]["pod"], "b");
-    call(client, Method::PATCH, &path, "{}").await.problem(400, "invalid-request");
-    call(client, Method::PATCH, &path, r#"{"mode":"shared"}"#).await.problem(400, "invalid-request");
+    call(client, Method::PATCH, &path, r#"{"meta":{"pod":"b"}}"#)
+        .await
+        .problem(404, "claim-not-found");
+    let held = client
+        .put(&path, r#"{"meta":{"pod":"a"}}"#)
+        .await
+        .expect(201);
+    let patched = call(client, Method::PATCH, &path, r#"{"meta":{"pod":"b"}}"#)
+        .await
+        .expect(200);
+    assert_eq!(
+        (&patched["meta"]["pod"], &patched["token"]),
+        (&"b".into(), &held["token"])
+    );
+    assert_eq!(
+        client.get(ORDERS).await.expect(200)["holder"]["meta"]["pod"],
+        "b"
+    );
+    call(client, Method::PATCH, &path, "{}")
+        .await
+        .problem(400, "invalid-request");
+    call(client, Method::PATCH, &path, r#"{"mode":"shared"}"#)
+        .await
+        .problem(400, "invalid-request");
     let stale = client
-        .call(Method::PATCH, &path, &[("content-type", "application/json"), ("if-match", "\"1\"")], r#"{"meta":{}}"#)
+        .call(
+            Method::PATCH,
+            &path,
+            &[("content-type", "application/json"), ("if-match", "\"1\"")],
+            r#"{"meta":{}}"#,
+        )
         .await;
     stale.problem(412, "fencing-token-stale");
     member.stop().await;
@@ -147,14 +237,32 @@ async fn a_session_gets_the_reason_for_which_another_client_broke_its_claim() {
     let other = format!("/v1/locks/other/claims/{session}");
     client.put(&other, "").await.expect(201);
     client.put(&path, "").await.expect(201);
-    let mut events = client.events(Method::GET, &format!("/v1/sessions/{session}/events"), &[]).await;
+    let mut events = client
+        .events(Method::GET, &format!("/v1/sessions/{session}/events"), &[])
+        .await;
     events.expect("session").await;
-    client.delete(&format!("{path}?reason=maintenance")).await.problem(400, "invalid-request");
-    client.delete(&format!("{path}?force=true&reason=maintenance")).await.expect(204);
+    client
+        .delete(&format!("{path}?reason=maintenance"))
+        .await
+        .problem(400, "invalid-request");
+    client
+        .delete(&format!("{path}?force=true&reason=maintenance"))
+        .await
+        .expect(204);
     let lost = events.expect("lost").await.data;
-    assert_eq!((&lost["reason"], &lost["detail"]), (&"broken".into(), &"maintenance".into()));
-    assert_eq!(client.get(&other).await.expect(200)["state"], "held", "the session's other claims stay");
-    client.delete(&format!("{path}?force=true")).await.expect(204);
+    assert_eq!(
+        (&lost["reason"], &lost["detail"]),
+        (&"broken".into(), &"maintenance".into())
+    );
+    assert_eq!(
+        client.get(&other).await.expect(200)["state"],
+        "held",
+        "the session's other claims stay"
+    );
+    client
+        .delete(&format!("{path}?force=true"))
+        .await
+        .expect(204);
     member.stop().await;
 }
 
@@ -162,8 +270,8 @@ async fn a_session_gets_the_reason_for_which_another_client_broke_its_claim() {
 async fn a_poll_returns_with_a_change_and_not_before() {
     let member = Member::start().await;
     let client = member.client;
-    let (first, second) =
-        (format!("{ORDERS}/claims/{}", client.session().await), format!("{ORDERS}/claims/{}", client.session().await));
+    let first = format!("{ORDERS}/claims/{}", client.session().await);
+    let second = format!("{ORDERS}/claims/{}", client.session().await);
     let third = format!("{ORDERS}/claims/{}", client.session().await);
     client.put(&first, "").await.expect(201);
     client.put(&second, KEEP).await.expect(202);
@@ -171,11 +279,21 @@ async fn a_poll_returns_with_a_change_and_not_before() {
     let known = client.get(&third).await;
     let tag = known.header("etag").to_owned();
     let headers = [("if-none-match", tag.as_str())];
-    let same = client.call(Method::GET, &format!("{third}?wait=20ms"), &headers, "").await;
+    let same = client
+        .call(Method::GET, &format!("{third}?wait=20ms"), &headers, "")
+        .await;
     assert_eq!((same.status, same.header("etag")), (304, tag.as_str()));
-    let (path, tag) = (third.clone(), tag.clone());
+    let path = third.clone();
+    let tag = tag.clone();
     let polling = tokio::spawn(async move {
-        client.call(Method::GET, &format!("{path}?wait=30s"), &[("if-none-match", tag.as_str())], "").await
+        client
+            .call(
+                Method::GET,
+                &format!("{path}?wait=30s"),
+                &[("if-none-match", tag.as_str())],
+                "",
+            )
+            .await
     });
     client.delete(&second).await.expect(204);
     assert_eq!(joined(polling).await.expect(200)["position"], 1);
@@ -186,51 +304,118 @@ async fn a_poll_returns_with_a_change_and_not_before() {
 async fn k03_a_holder_that_was_paused_cannot_write_what_its_lock_guards() {
     let member = Member::start().await;
     let client = member.client;
-    let (first, second) = (client.session().await, client.session().await);
+    let first = client.session().await;
+    let second = client.session().await;
     let claim = |session: &str| format!("{ORDERS}/claims/{session}");
     let held = client.put(&claim(&first), "").await.expect(201);
     client.put(&claim(&second), KEEP).await.expect(202);
     let tag = |token: &serde_json::Value| format!("\"orders\";token={token}");
     let write = async |tag: &str, value: &'static str| {
-        client.call(Method::PUT, "/v1/kv/guarded", &[("if-lock", tag)], value).await
+        client
+            .call(Method::PUT, "/v1/kv/guarded", &[("if-lock", tag)], value)
+            .await
     };
     let mine = tag(&held["token"]);
     write(&mine, "a").await.expect(201);
-    let waits = member.handle().range(&Identity::default(), by_key(&second)).await.unwrap().kvs[0].create_revision;
-    let early = write(&tag(&waits.get().into()), "b").await.problem(412, "fencing-token-stale");
-    assert_eq!(early["current_token"], held["token"], "a waiting claim does not hold, whatever its token");
-    client.delete(&format!("/v1/sessions/{first}")).await.expect(204);
+    let waits = member
+        .handle()
+        .range(&Identity::default(), by_key(&second))
+        .await
+        .unwrap()
+        .kvs[0]
+        .create_revision;
+    let early = write(&tag(&waits.get().into()), "b")
+        .await
+        .problem(412, "fencing-token-stale");
+    assert_eq!(
+        early["current_token"], held["token"],
+        "a waiting claim does not hold, whatever its token"
+    );
+    client
+        .delete(&format!("/v1/sessions/{first}"))
+        .await
+        .expect(204);
     let next = tag(&client.get(&claim(&second)).await.expect(200)["token"]);
-    write(&mine, "late").await.problem(412, "fencing-token-stale");
+    write(&mine, "late")
+        .await
+        .problem(412, "fencing-token-stale");
     write(&next, "c").await.expect(200);
-    let both = client.call(Method::DELETE, "/v1/kv/guarded", &[("if-lock", &next), ("if-match", "\"1\"")], "").await;
+    let both = client
+        .call(
+            Method::DELETE,
+            "/v1/kv/guarded",
+            &[("if-lock", &next), ("if-match", "\"1\"")],
+            "",
+        )
+        .await;
     both.problem(412, "version-conflict");
-    client.call(Method::DELETE, "/v1/kv/guarded", &[("if-lock", &mine)], "").await.problem(412, "fencing-token-stale");
-    client.call(Method::DELETE, "/v1/kv/guarded", &[("if-lock", &next)], "").await.expect(204);
+    client
+        .call(Method::DELETE, "/v1/kv/guarded", &[("if-lock", &mine)], "")
+        .await
+        .problem(412, "fencing-token-stale");
+    client
+        .call(Method::DELETE, "/v1/kv/guarded", &[("if-lock", &next)], "")
+        .await
+        .expect(204);
     write("orders", "d").await.problem(400, "invalid-request");
     member.stop().await;
 }
 
 fn by_key(session: &str) -> RangeRequest {
-    RangeRequest::new(KeyRange::Single(format!("/default/locks/orders/{session}").into()))
+    RangeRequest::new(KeyRange::Single(
+        format!("/default/locks/orders/{session}").into(),
+    ))
 }
 
 #[tokio::test]
 async fn every_write_can_depend_on_a_lock() {
     let member = Member::start().await;
     let client = member.client;
-    let token = client.post(&format!("{ORDERS}/claims"), r#"{"ttl":"60s"}"#).await.expect(201)["token"].clone();
-    let leader = client.post("/v1/elections/shards/candidates", r#"{"ttl":"60s"}"#).await.expect(201);
-    let (good, bad) = (format!("\"orders\";token={token}"), "\"orders\";token=1");
+    let token = client
+        .post(&format!("{ORDERS}/claims"), r#"{"ttl":"60s"}"#)
+        .await
+        .expect(201)["token"]
+        .clone();
+    let leader = client
+        .post("/v1/elections/shards/candidates", r#"{"ttl":"60s"}"#)
+        .await
+        .expect(201);
+    let good = format!("\"orders\";token={token}");
+    let bad = "\"orders\";token=1";
     let leads = format!("\"{}\"", leader["token"]);
     for (method, path, extra, body) in [
-        (Method::POST, "/v1/counters/stock/increments", None, r#"{"by":2}"#),
+        (
+            Method::POST,
+            "/v1/counters/stock/increments",
+            None,
+            r#"{"by":2}"#,
+        ),
         (Method::PUT, "/v1/counters/stock", None, r#"{"value":7}"#),
-        (Method::PUT, "/v1/elections/shards/value", Some(("if-match", leads.as_str())), "\"b\""),
+        (
+            Method::PUT,
+            "/v1/elections/shards/value",
+            Some(("if-match", leads.as_str())),
+            "\"b\"",
+        ),
         (Method::PUT, "/v1/configs/shop/prod/draft/pool", None, "5"),
-        (Method::PATCH, "/v1/configs/shop/prod/draft", None, r#"{"a":"1"}"#),
-        (Method::POST, "/v1/configs/shop/prod/releases", None, r#"{"message":"first"}"#),
-        (Method::PUT, "/v1/configs/shop/prod/labels/stable", None, r#"{"version":1}"#),
+        (
+            Method::PATCH,
+            "/v1/configs/shop/prod/draft",
+            None,
+            r#"{"a":"1"}"#,
+        ),
+        (
+            Method::POST,
+            "/v1/configs/shop/prod/releases",
+            None,
+            r#"{"message":"first"}"#,
+        ),
+        (
+            Method::PUT,
+            "/v1/configs/shop/prod/labels/stable",
+            None,
+            r#"{"version":1}"#,
+        ),
         (Method::PUT, "/v1/latches/start", None, r#"{"count":3}"#),
     ] {
         let write = async |guard: &str| {
@@ -239,7 +424,11 @@ async fn every_write_can_depend_on_a_lock() {
             client.call(method.clone(), path, &headers, body).await
         };
         let before = member.handle().revision();
-        assert_eq!(write(bad).await.problem(412, "fencing-token-stale")["current_token"], token, "{path}");
+        assert_eq!(
+            write(bad).await.problem(412, "fencing-token-stale")["current_token"],
+            token,
+            "{path}"
+        );
         assert_eq!(member.handle().revision(), before, "{path}");
         assert!((200..300).contains(&write(&good).await.status), "{path}");
     }
@@ -253,20 +442,35 @@ async fn no_operation_ignores_if_lock() {
     let client = member.client;
     let api = client.get("/openapi.json").await.expect(200);
     for (path, item) in api["paths"].as_object().expect("paths") {
-        let server = item["servers"][0]["url"].as_str().unwrap_or("/v1").trim_end_matches('/');
+        let server = item["servers"][0]["url"]
+            .as_str()
+            .unwrap_or("/v1")
+            .trim_end_matches('/');
         let operations = item.as_object().expect("operations").iter();
-        for (method, operation) in operations.filter(|(_, operation)| operation["operationId"].is_string()) {
-            let (mut url, mut takes_it) = (format!("{server}{path}"), false);
+        for (method, operation) in
+            operations.filter(|(_, operation)| operation["operationId"].is_string())
+        {
+            let mut url = format!("{server}{path}");
+            let mut takes_it = false;
             for parameter in operation["parameters"].as_array().into_iter().flatten() {
-                let (name, example) = (parameter["name"].as_str().expect("a name"), &parameter["example"]);
-                let example = example.as_str().map_or_else(|| example.to_string(), str::to_owned);
+                let name = parameter["name"].as_str().expect("a name");
+                let example = &parameter["example"];
+                let example = example
+                    .as_str()
+                    .map_or_else(|| example.to_string(), str::to_owned);
                 url = url.replace(&format!("{{{name}}}"), &example);
                 takes_it |= name == "If-Lock";
             }
             let method: Method = method.to_ascii_uppercase().parse().expect("a method");
-            let answer = client.call(method.clone(), &url, &[("if-lock", "malformed")], "").await;
+            let answer = client
+                .call(method.clone(), &url, &[("if-lock", "malformed")], "")
+                .await;
             let detail = answer.problem(400, "invalid-request")["detail"].to_string();
-            let expected = if takes_it { "If-Lock must have the form" } else { "this operation does not take If-Lock" };
+            let expected = if takes_it {
+                "If-Lock must have the form"
+            } else {
+                "this operation does not take If-Lock"
+            };
             assert!(detail.contains(expected), "{method} {url}: {detail}");
         }
     }

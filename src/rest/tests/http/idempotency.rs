@@ -15,40 +15,98 @@ use crate::support::{Answer, Client, Member};
 
 /// Sends a POST with an idempotency key.
 async fn post(client: Client, key: &str, path: &str, document: &str) -> Answer {
-    let headers = [("content-type", "application/json"), ("idempotency-key", key)];
-    client.call(Method::POST, path, &headers, document.to_owned()).await
+    let headers = [
+        ("content-type", "application/json"),
+        ("idempotency-key", key),
+    ];
+    client
+        .call(Method::POST, path, &headers, document.to_owned())
+        .await
 }
 
 /// If a client could end the lease of the stored answers, requests would be executed twice.
 #[tokio::test]
 async fn no_client_touches_the_lease_that_keeps_the_answers() {
     let member = Member::start().await;
-    let (client, handle) = (member.client, member.handle());
+    let client = member.client;
+    let handle = member.handle();
     let hour = u32::try_from(handle.wall_clock_ms() / 3_600_000).expect("a time of these days");
     let nobody = Identity::default;
     for lease in [hour, hour + 1].map(LeaseId::of_the_cluster) {
         let granted = handle.leases().grant(nobody(), lease, 3).await;
         assert_eq!(granted, Err(Rejection::LeaseExists.into()));
-        client.put(&format!("/v1/sessions/{:x}", lease.get()), r#"{"ttl":"3s"}"#).await.problem(400, "invalid-request");
+        client
+            .put(
+                &format!("/v1/sessions/{:x}", lease.get()),
+                r#"{"ttl":"3s"}"#,
+            )
+            .await
+            .problem(400, "invalid-request");
     }
-    let increment = async || post(client, "once", "/v1/counters/stock/increments", r#"{"by":100}"#).await.expect(200);
+    let increment = async || {
+        post(
+            client,
+            "once",
+            "/v1/counters/stock/increments",
+            r#"{"by":100}"#,
+        )
+        .await
+        .expect(200)
+    };
     increment().await;
-    let kept = handle.leases().list().into_iter().find(|lease| lease.is_of_the_cluster()).expect("the answer's lease");
-    assert_eq!(handle.leases().revoke(nobody(), kept).await, Err(Rejection::PermissionDenied.into()));
-    assert_eq!(handle.auth().permit_renewal(&nobody(), kept), Err(Rejection::PermissionDenied));
-    let attached = client.put(&format!("/v1/kv/mine?session={:x}", kept.get()), "1").await;
+    let kept = handle
+        .leases()
+        .list()
+        .into_iter()
+        .find(|lease| lease.is_of_the_cluster())
+        .expect("the answer's lease");
+    assert_eq!(
+        handle.leases().revoke(nobody(), kept).await,
+        Err(Rejection::PermissionDenied.into())
+    );
+    assert_eq!(
+        handle.auth().permit_renewal(&nobody(), kept),
+        Err(Rejection::PermissionDenied)
+    );
+    let attached = client
+        .put(&format!("/v1/kv/mine?session={:x}", kept.get()), "1")
+        .await;
     attached.problem(403, "permission-denied");
     let put = json!({"request_put": {"key": "YQ==", "lease": kept.to_string()}});
-    for (path, document) in [("put", put["request_put"].clone()), ("txn", json!({"success": [put]}))] {
-        let refused = client.ask(Method::POST, &format!("/v3/kv/{path}"), &[], document.to_string()).await;
-        assert_eq!(refused.expect(403)["message"], "etcdserver: permission denied", "{path}");
+    for (path, document) in [
+        ("put", put["request_put"].clone()),
+        ("txn", json!({"success": [put]})),
+    ] {
+        let refused = client
+            .ask(
+                Method::POST,
+                &format!("/v3/kv/{path}"),
+                &[],
+                document.to_string(),
+            )
+            .await;
+        assert_eq!(
+            refused.expect(403)["message"],
+            "etcdserver: permission denied",
+            "{path}"
+        );
     }
     let session = format!("/v1/sessions/{:x}", kept.get());
-    for (method, path) in [(Method::DELETE, ""), (Method::POST, "/keepalive"), (Method::GET, "/events")] {
-        client.call(method, &format!("{session}{path}"), &[], "").await.problem(404, "session-not-found");
+    for (method, path) in [
+        (Method::DELETE, ""),
+        (Method::POST, "/keepalive"),
+        (Method::GET, "/events"),
+    ] {
+        client
+            .call(method, &format!("{session}{path}"), &[], "")
+            .await
+            .problem(404, "session-not-found");
     }
     increment().await;
-    assert_eq!(client.get("/v1/counters/stock").await.expect(200)["value"], 100);
+    assert_eq!(
+        client.get("/v1/counters/stock").await.expect(200)["value"],
+        100
+    );
     member.stop().await;
 }
 
@@ -57,10 +115,19 @@ async fn no_client_touches_the_lease_that_keeps_the_answers() {
 async fn a_repeated_request_has_one_effect_and_one_answer() {
     let member = Member::start().await;
     let client = member.client;
-    client.put("/v1/latches/start", r#"{"count":3}"#).await.expect(201);
-    client.put("/v1/configs/shop/prod/draft/a", "").await.expect(201);
+    client
+        .put("/v1/latches/start", r#"{"count":3}"#)
+        .await
+        .expect(201);
+    client
+        .put("/v1/configs/shop/prod/draft/a", "")
+        .await
+        .expect(201);
     let session = client.session().await;
-    client.put(&format!("/v1/locks/orders/claims/{session}"), "").await.expect(201);
+    client
+        .put(&format!("/v1/locks/orders/claims/{session}"), "")
+        .await
+        .expect(201);
     let plan = r#"{"rollout":{"steps":[{"percent":10,"min_acks":1}]}}"#;
     let requests = [
         ("/v1/sessions", r#"{"name":"worker"}"#),
@@ -69,7 +136,10 @@ async fn a_repeated_request_has_one_effect_and_one_answer() {
         ("/v1/ns/shop/counters/stock/increments", r#"{"by":5}"#),
         ("/v1/queues/jobs/messages", "work"),
         ("/v1/queues/jobs/claims", r#"{"ttl":"60s","wait":"10s"}"#),
-        (&format!("/v1/locks/orders/claims/{session}/revocation-requests"), r#"{"reason":"upgrade"}"#),
+        (
+            &format!("/v1/locks/orders/claims/{session}/revocation-requests"),
+            r#"{"reason":"upgrade"}"#,
+        ),
         ("/v1/configs/shop/prod/releases", plan),
         ("/v1/configs/shop/prod/rollout/pause", ""),
         ("/v1/configs/shop/prod/rollout/abort", ""),
@@ -79,17 +149,30 @@ async fn a_repeated_request_has_one_effect_and_one_answer() {
         assert!((200..300).contains(&first.status), "{path}: {first:?}");
         let revision = member.handle().revision();
         let again = post(client, path, path, document).await;
-        assert_eq!((first.status, &first.body), (again.status, &again.body), "{path}");
+        assert_eq!(
+            (first.status, &first.body),
+            (again.status, &again.body),
+            "{path}"
+        );
         for header in ["location", "etag", "revision"] {
             assert_eq!(first.header(header), again.header(header), "{path}");
         }
-        assert_eq!(member.handle().revision(), revision, "{path}: nothing was written");
+        assert_eq!(
+            member.handle().revision(),
+            revision,
+            "{path}: nothing was written"
+        );
     }
     for document in [r#"{"by":6}"#, "{}"] {
         let path = "/v1/counters/stock/increments";
-        post(client, path, path, document).await.problem(422, "idempotency-key-reused");
+        post(client, path, path, document)
+            .await
+            .problem(422, "idempotency-key-reused");
     }
-    assert_eq!(client.get("/v1/counters/stock").await.expect(200)["value"], 5);
+    assert_eq!(
+        client.get("/v1/counters/stock").await.expect(200)["value"],
+        5
+    );
     member.stop().await;
 }
 
@@ -98,8 +181,14 @@ async fn a_repeated_request_has_one_effect_and_one_answer() {
 async fn a_kept_answer_that_does_not_fit_the_request_is_refused() {
     let member = Member::start().await;
     let client = member.client;
-    client.put("/v1/latches/start", r#"{"count":9}"#).await.expect(201);
-    client.put("/v1/configs/shop/prod/draft/a", "").await.expect(201);
+    client
+        .put("/v1/latches/start", r#"{"count":9}"#)
+        .await
+        .expect(201);
+    client
+        .put("/v1/configs/shop/prod/draft/a", "")
+        .await
+        .expect(201);
     let requests = [
         ("/v1/sessions", ""),
         ("/v1/latches/start/count-downs", ""),
@@ -113,13 +202,18 @@ async fn a_kept_answer_that_does_not_fit_the_request_is_refused() {
     for (path, document) in requests {
         let first = post(client, path, path, document).await;
         assert!((200..300).contains(&first.status), "{path}: {first:?}");
-        let records = client.get("/v1/kv?prefix=%2Fdefault%2F_requests%2F").await.expect(200);
+        let records = client
+            .get("/v1/kv?prefix=%2Fdefault%2F_requests%2F")
+            .await
+            .expect(200);
         let mut records = records["items"]
             .as_array()
             .expect("a list")
             .iter()
             .map(|item| format!("/v1/kv/{}", item["key"].as_str().expect("a key")));
-        let record = records.find(|record| kept.iter().all(|(known, _)| known != record)).expect("a new one");
+        let record = records
+            .find(|record| kept.iter().all(|(known, _)| known != record))
+            .expect("a new one");
         let value = client.get(&record).await.body;
         kept.push((record, value));
     }
@@ -129,9 +223,20 @@ async fn a_kept_answer_that_does_not_fit_the_request_is_refused() {
         for (_, other) in kept.iter().filter(|(other, _)| other != record) {
             let key = record.trim_start_matches("/v1/kv/").to_owned().into();
             let value = [&own[..head], &other[head..]].concat().into();
-            let forged = model::PutRequest { key, value, ignore_lease: true, ..Default::default() };
-            member.handle().put(Identity::default(), forged).await.expect("a put");
-            post(client, path, path, document).await.problem(422, "idempotency-key-reused");
+            let forged = model::PutRequest {
+                key,
+                value,
+                ignore_lease: true,
+                ..Default::default()
+            };
+            member
+                .handle()
+                .put(Identity::default(), forged)
+                .await
+                .expect("a put");
+            post(client, path, path, document)
+                .await
+                .problem(422, "idempotency-key-reused");
         }
     }
     member.stop().await;
@@ -144,10 +249,19 @@ async fn a_place_with_a_session_of_its_own_is_shown_as_it_stands() {
     let client = member.client;
     for (path, document) in [
         ("/v1/locks/orders/claims", r#"{"ttl":"60s"}"#),
-        ("/v1/rw-locks/catalog/claims", r#"{"ttl":"60s","mode":"shared"}"#),
-        ("/v1/lock-sets/both/claims", r#"{"ttl":"60s","locks":["a","b"]}"#),
+        (
+            "/v1/rw-locks/catalog/claims",
+            r#"{"ttl":"60s","mode":"shared"}"#,
+        ),
+        (
+            "/v1/lock-sets/both/claims",
+            r#"{"ttl":"60s","locks":["a","b"]}"#,
+        ),
         ("/v1/elections/shards/candidates", r#"{"ttl":"60s"}"#),
-        ("/v1/priority-elections/primary/candidates", r#"{"ttl":"60s","priority":7}"#),
+        (
+            "/v1/priority-elections/primary/candidates",
+            r#"{"ttl":"60s","priority":7}"#,
+        ),
         ("/v1/groups/workers/members", r#"{"ttl":"60s","value":"a"}"#),
     ] {
         let made = post(client, path, path, document).await.expect(201);
@@ -155,11 +269,25 @@ async fn a_place_with_a_session_of_its_own_is_shown_as_it_stands() {
         for part in ["session", "token", "ttl", "state"] {
             assert_eq!(made[part], found[part], "{path}");
         }
-        post(client, path, path, &document.replace("60s", "61s")).await.problem(422, "idempotency-key-reused");
-        client.delete(&format!("/v1/sessions/{}", made["session"].as_str().expect("a session"))).await.expect(204);
-        post(client, path, path, document).await.problem(409, "claim-lost");
+        post(client, path, path, &document.replace("60s", "61s"))
+            .await
+            .problem(422, "idempotency-key-reused");
+        client
+            .delete(&format!(
+                "/v1/sessions/{}",
+                made["session"].as_str().expect("a session")
+            ))
+            .await
+            .expect(204);
+        post(client, path, path, document)
+            .await
+            .problem(409, "claim-lost");
     }
-    assert_eq!(client.get("/v1/sessions").await.expect(200)["items"], json!([]), "no repetition opened a session");
+    assert_eq!(
+        client.get("/v1/sessions").await.expect(200)["items"],
+        json!([]),
+        "no repetition opened a session"
+    );
     member.stop().await;
 }
 
@@ -169,11 +297,20 @@ async fn a_claim_that_was_refused_is_tried_again_under_its_key() {
     let member = Member::start().await;
     let client = member.client;
     let path = "/v1/locks/orders/claims";
-    let holder = client.post(path, r#"{"ttl":"60s"}"#).await.header("location").to_owned();
+    let holder = client
+        .post(path, r#"{"ttl":"60s"}"#)
+        .await
+        .header("location")
+        .to_owned();
     let document = r#"{"ttl":"60s","wait":"20ms"}"#;
-    post(client, "mine", path, document).await.problem(409, "lock-held");
+    post(client, "mine", path, document)
+        .await
+        .problem(409, "lock-held");
     client.delete(&holder).await.expect(204);
-    assert_eq!(post(client, "mine", path, document).await.expect(201)["state"], "held");
+    assert_eq!(
+        post(client, "mine", path, document).await.expect(201)["state"],
+        "held"
+    );
     member.stop().await;
 }
 
@@ -183,27 +320,48 @@ async fn a_claim_that_was_refused_is_tried_again_under_its_key() {
 async fn a_repetition_is_answered_though_its_lock_was_lost_since() {
     let member = Member::start().await;
     let client = member.client;
-    let held = client.post("/v1/locks/orders/claims", r#"{"ttl":"60s"}"#).await.expect(201);
+    let held = client
+        .post("/v1/locks/orders/claims", r#"{"ttl":"60s"}"#)
+        .await
+        .expect(201);
     let session = held["session"].as_str().expect("a session");
     let guard = format!("\"orders\";token={}", held["token"]);
     let guarded = async |key: &str, path: &str, document: &'static str| {
-        let headers = [("content-type", "application/json"), ("idempotency-key", key), ("if-lock", &guard)];
+        let headers = [
+            ("content-type", "application/json"),
+            ("idempotency-key", key),
+            ("if-lock", &guard),
+        ];
         client.call(Method::POST, path, &headers, document).await
     };
-    let increment = async |key: &str| guarded(key, "/v1/counters/stock/increments", r#"{"by":5}"#).await;
+    let increment =
+        async |key: &str| guarded(key, "/v1/counters/stock/increments", r#"{"by":5}"#).await;
     let claim = async || guarded("claim", "/v1/locks/stock/claims", r#"{"ttl":"60s"}"#).await;
     let claimed = claim().await;
     claimed.expect(201);
     let first = increment("a").await;
     assert_eq!(first.expect(200)["value"], 5);
-    client.delete(&format!("/v1/sessions/{session}")).await.expect(204);
+    client
+        .delete(&format!("/v1/sessions/{session}"))
+        .await
+        .expect(204);
     let revision = member.handle().revision();
     assert_eq!(increment("a").await.expect(200), first.json());
     increment("b").await.problem(412, "fencing-token-stale");
     let refused = claim().await.problem(412, "fencing-token-stale");
-    assert_eq!(refused["detail"], "lock 1 of If-Lock is not held under its token; this attempt wrote nothing");
-    assert_eq!(member.handle().revision(), revision, "nothing was written for any of them");
-    assert_eq!(client.get(claimed.header("location")).await.expect(200)["state"], "held");
+    assert_eq!(
+        refused["detail"],
+        "lock 1 of If-Lock is not held under its token; this attempt wrote nothing"
+    );
+    assert_eq!(
+        member.handle().revision(),
+        revision,
+        "nothing was written for any of them"
+    );
+    assert_eq!(
+        client.get(claimed.header("location")).await.expect(200)["state"],
+        "held"
+    );
     member.stop().await;
 }
 
@@ -212,23 +370,42 @@ async fn a_refusal_is_no_answer_to_keep() {
     let member = Member::start().await;
     let client = member.client;
     let increment = r#"{"min":1,"by":0}"#;
-    post(client, "a", "/v1/counters/stock/increments", increment).await.problem(409, "counter-out-of-bounds");
-    client.put("/v1/counters/stock", r#"{"value":3}"#).await.expect(200);
-    assert_eq!(post(client, "a", "/v1/counters/stock/increments", increment).await.expect(200)["value"], 3);
+    post(client, "a", "/v1/counters/stock/increments", increment)
+        .await
+        .problem(409, "counter-out-of-bounds");
+    client
+        .put("/v1/counters/stock", r#"{"value":3}"#)
+        .await
+        .expect(200);
+    assert_eq!(
+        post(client, "a", "/v1/counters/stock/increments", increment)
+            .await
+            .expect(200)["value"],
+        3
+    );
     for wrong in ["", "\"", "a\tb", &"k".repeat(256)] {
-        post(client, wrong, "/v1/counters/stock/increments", "").await.problem(400, "invalid-request");
+        post(client, wrong, "/v1/counters/stock/increments", "")
+            .await
+            .problem(400, "invalid-request");
     }
     member.stop().await;
 }
 
-/// A client that disconnected can still get the message that it has taken, but not after its loan has ended.
+/// A client that disconnected can still get the message that it has taken, but not after its loan
+/// has ended.
 #[tokio::test]
 async fn a_consumer_that_lost_the_answer_finds_its_message() {
     let member = Member::start().await;
     let client = member.client;
-    client.call(Method::POST, "/v1/queues/jobs/messages", &[], "work").await.expect(201);
-    let request =
-        member.handle().for_request(RequestKey::new("/default/_requests/".into(), "mine".to_owned(), [7; 16]));
+    client
+        .call(Method::POST, "/v1/queues/jobs/messages", &[], "work")
+        .await
+        .expect(201);
+    let request = member.handle().for_request(RequestKey::new(
+        "/default/_requests/".into(),
+        "mine".to_owned(),
+        [7; 16],
+    ));
     let take = || {
         let take = Take {
             messages: "/default/queues/jobs/".into(),
@@ -237,13 +414,24 @@ async fn a_consumer_that_lost_the_answer_finds_its_message() {
             attempts_max: "/default/_meta/queues/jobs/max_attempts".into(),
             session: Session::New(request.leases().plain(300).expect("a lease")),
         };
-        request.queues().take(Identity::default(), take, Duration::ZERO)
+        request
+            .queues()
+            .take(Identity::default(), take, Duration::ZERO)
     };
     // The client disconnects after the command was sent.
     assert!(futures::poll!(pin!(take())).is_pending());
     let taken = take().await.expect("an answer").1;
-    let TakeOutcome::Taken { hold, attempt: 1, .. } = taken else { panic!("{taken:?}") };
-    let claim = format!("/v1/queues/jobs/claims/{:016}.{}", hold.create_revision.get() - 1, hold.create_revision);
+    let TakeOutcome::Taken {
+        hold, attempt: 1, ..
+    } = taken
+    else {
+        panic!("{taken:?}")
+    };
+    let claim = format!(
+        "/v1/queues/jobs/claims/{:016}.{}",
+        hold.create_revision.get() - 1,
+        hold.create_revision
+    );
     client.delete(&claim).await.expect(204);
     assert_eq!(take().await.expect("an answer").1, TakeOutcome::Over);
     member.stop().await;
@@ -255,17 +443,40 @@ async fn a_repetition_ignores_later_changes() {
     let member = Member::start().await;
     let client = member.client;
     let draft = |value: i32| json!({"sets": [{"app": "shop", "env": "prod", "values": {"a": value.to_string()}}]});
-    let imported = post(client, "import", "/v1/configs:import", &draft(1).to_string()).await.expect(200);
+    let imported = post(
+        client,
+        "import",
+        "/v1/configs:import",
+        &draft(1).to_string(),
+    )
+    .await
+    .expect(200);
     assert_eq!(imported["sets"][0]["edited"]["created"], 1);
     let publish = |key: &'static str| post(client, key, "/v1/configs/shop/prod/releases", "{}");
     let first = publish("release").await.expect(201);
-    client.call(Method::PUT, "/v1/configs/shop/prod/draft/a", &[], "2").await.expect(200);
+    client
+        .call(Method::PUT, "/v1/configs/shop/prod/draft/a", &[], "2")
+        .await
+        .expect(200);
     let schema = r#"{"properties":{"a":{"const":"3"}}}"#;
-    client.put("/v1/configs/shop/prod/schema", schema).await.expect(204);
+    client
+        .put("/v1/configs/shop/prod/schema", schema)
+        .await
+        .expect(204);
     publish("another").await.problem(422, "schema-violation");
     assert_eq!(publish("release").await.expect(201), first);
-    let again = post(client, "import", "/v1/configs:import", &draft(1).to_string()).await.expect(200);
-    assert_eq!((&again["sets"][0]["changes"], &again["sets"][0]["edited"]), (&json!([]), &Value::Null));
+    let again = post(
+        client,
+        "import",
+        "/v1/configs:import",
+        &draft(1).to_string(),
+    )
+    .await
+    .expect(200);
+    assert_eq!(
+        (&again["sets"][0]["changes"], &again["sets"][0]["edited"]),
+        (&json!([]), &Value::Null)
+    );
     assert_eq!(client.get("/v1/configs/shop/prod/draft/a").await.body, "2");
     member.stop().await;
 }

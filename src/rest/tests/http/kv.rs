@@ -14,7 +14,9 @@ async fn stored_bytes_stay_bytes() {
     let member = Member::start().await;
     let client = member.client;
     let value: Vec<u8> = (0..=255).collect();
-    let written = client.call(Method::PUT, "/v1/kv/%00%FFbin", &[], value.clone()).await;
+    let written = client
+        .call(Method::PUT, "/v1/kv/%00%FFbin", &[], value.clone())
+        .await;
     assert_eq!(written.expect(201)["key"], "AP9iaW4=");
     assert_eq!(written.json()["key_encoding"], "base64");
     let read = client.get("/v1/kv/%00%FFbin").await;
@@ -23,8 +25,15 @@ async fn stored_bytes_stay_bytes() {
     assert_eq!(read.header("content-type"), "application/octet-stream");
     assert_eq!(read.header("x-content-type-options"), "nosniff");
     assert_eq!(read.header("etag"), written.header("etag"));
-    client.call(Method::PUT, "/v1/kv//rooted//twice", &[], "x").await.expect(201);
-    assert_eq!(client.get("/v1/kv/%2Frooted%2F%2Ftwice").await.body, "x", "slashes are part of the key");
+    client
+        .call(Method::PUT, "/v1/kv//rooted//twice", &[], "x")
+        .await
+        .expect(201);
+    assert_eq!(
+        client.get("/v1/kv/%2Frooted%2F%2Ftwice").await.body,
+        "x",
+        "slashes are part of the key"
+    );
     member.stop().await;
 }
 
@@ -35,19 +44,39 @@ async fn a_document_has_revisions_and_lease() {
     let session = client.session().await;
     client.call(Method::PUT, KEY, &[], "blue").await.expect(201);
     let path = format!("{KEY}?session={session}");
-    let second = client.call(Method::PUT, &path, &[], "{\"b\": 1}").await.expect(200);
+    let second = client
+        .call(Method::PUT, &path, &[], "{\"b\": 1}")
+        .await
+        .expect(200);
     assert_eq!(second["created"], false);
     let document = client.call(Method::GET, KEY, &[JSON], "").await.expect(200);
-    assert_eq!((&document["value"], &document["encoding"]), (&"{\"b\": 1}".into(), &"utf8".into()));
-    assert_eq!((&document["version"], &document["mod_revision"]), (&2.into(), &second["mod_revision"]));
+    assert_eq!(
+        (&document["value"], &document["encoding"]),
+        (&"{\"b\": 1}".into(), &"utf8".into())
+    );
+    assert_eq!(
+        (&document["version"], &document["mod_revision"]),
+        (&2.into(), &second["mod_revision"])
+    );
     assert_eq!(document["session"], session);
-    let as_json = client.call(Method::GET, &format!("{KEY}?encoding=json"), &[JSON], "").await.expect(200);
+    let as_json = client
+        .call(Method::GET, &format!("{KEY}?encoding=json"), &[JSON], "")
+        .await
+        .expect(200);
     assert_eq!(as_json["value"], serde_json::json!({"b": 1}));
-    let as_base64 = client.call(Method::GET, &format!("{KEY}?encoding=base64"), &[JSON], "").await.expect(200);
+    let as_base64 = client
+        .call(Method::GET, &format!("{KEY}?encoding=base64"), &[JSON], "")
+        .await
+        .expect(200);
     assert_eq!(as_base64["value"], "eyJiIjogMX0=");
-    let old = client.get(&format!("{KEY}?revision={}", document["create_revision"])).await;
+    let old = client
+        .get(&format!("{KEY}?revision={}", document["create_revision"]))
+        .await;
     assert_eq!(old.body, "blue");
-    client.delete(&format!("/v1/sessions/{session}")).await.expect(204);
+    client
+        .delete(&format!("/v1/sessions/{session}"))
+        .await
+        .expect(204);
     client.get(KEY).await.problem(404, "key-not-found");
     member.stop().await;
 }
@@ -57,26 +86,63 @@ async fn a_key_can_expire() {
     let member = Member::start().await;
     let client = member.client;
     let put = async |query: &str, header: (&str, &str)| {
-        client.call(Method::PUT, &format!("/v1/kv/cache{query}"), &[header], "x").await
+        client
+            .call(Method::PUT, &format!("/v1/kv/cache{query}"), &[header], "x")
+            .await
     };
     let first = put("?ttl=1s", ("if-none-match", "*")).await;
     let written = first.expect(201);
-    assert_eq!((&written["created"], &written["ttl"]), (&true.into(), &"2s".into()), "raised to the shortest TTL");
-    put("?ttl=30s", ("if-none-match", "*")).await.problem(412, "version-conflict");
-    put("?ttl=30s&session=1f", JSON).await.problem(400, "invalid-request");
-    let gone = client.call(Method::GET, "/v1/kv/cache?wait=1m", &[("if-none-match", first.header("etag"))], "").await;
+    assert_eq!(
+        (&written["created"], &written["ttl"]),
+        (&true.into(), &"2s".into()),
+        "raised to the shortest TTL"
+    );
+    put("?ttl=30s", ("if-none-match", "*"))
+        .await
+        .problem(412, "version-conflict");
+    put("?ttl=30s&session=1f", JSON)
+        .await
+        .problem(400, "invalid-request");
+    let gone = client
+        .call(
+            Method::GET,
+            "/v1/kv/cache?wait=1m",
+            &[("if-none-match", first.header("etag"))],
+            "",
+        )
+        .await;
     gone.problem(404, "key-not-found");
 
     let limited = put("?ttl=30s", JSON).await.expect(201);
-    let document = client.call(Method::GET, "/v1/kv/cache", &[JSON], "").await.expect(200);
+    let document = client
+        .call(Method::GET, "/v1/kv/cache", &[JSON], "")
+        .await
+        .expect(200);
     assert_eq!(document["mod_revision"], limited["mod_revision"]);
-    assert!(document["expires_in"].as_str().expect("a duration").ends_with('s'), "{document}");
-    let lease = LeaseId::new(i64::from_str_radix(document["session"].as_str().expect("a lease"), 16).expect("an id"));
+    assert!(
+        document["expires_in"]
+            .as_str()
+            .expect("a duration")
+            .ends_with('s'),
+        "{document}"
+    );
+    let lease = LeaseId::new(
+        i64::from_str_radix(document["session"].as_str().expect("a lease"), 16).expect("an id"),
+    );
     assert!(member.handle().leases().info(lease).is_some());
     put("", JSON).await.expect(200);
-    assert!(member.handle().leases().info(lease).is_none(), "the lease was for that write alone");
-    let document = client.call(Method::GET, "/v1/kv/cache", &[JSON], "").await.expect(200);
-    assert!(document.get("expires_in").is_none() && document.get("session").is_none(), "{document}");
+    assert!(
+        member.handle().leases().info(lease).is_none(),
+        "the lease was for that write alone"
+    );
+    let document = client
+        .call(Method::GET, "/v1/kv/cache", &[JSON], "")
+        .await
+        .expect(200);
+    assert!(
+        document.get("expires_in").is_none() && document.get("session").is_none(),
+        "{document}"
+    );
     member.stop().await;
 }
 
@@ -84,26 +150,69 @@ async fn a_key_can_expire() {
 async fn conditions_hold_or_nothing_is_written() {
     let member = Member::start().await;
     let client = member.client;
-    let put = async |header: (&str, &str), value: &'static str| client.call(Method::PUT, KEY, &[header], value).await;
-    put(("if-match", "*"), "0").await.problem(412, "version-conflict");
+    let put = async |header: (&str, &str), value: &'static str| {
+        client.call(Method::PUT, KEY, &[header], value).await
+    };
+    put(("if-match", "*"), "0")
+        .await
+        .problem(412, "version-conflict");
     let first = put(("if-none-match", "*"), "1").await;
     first.expect(201);
-    let conflict = put(("if-none-match", "*"), "2").await.problem(412, "version-conflict");
-    assert_eq!(conflict["current_revision"].to_string(), first.header("revision"));
+    let conflict = put(("if-none-match", "*"), "2")
+        .await
+        .problem(412, "version-conflict");
+    assert_eq!(
+        conflict["current_revision"].to_string(),
+        first.header("revision")
+    );
     let second = put(("if-match", first.header("etag")), "2").await;
     second.expect(200);
-    put(("if-match", first.header("etag")), "3").await.problem(412, "version-conflict");
+    put(("if-match", first.header("etag")), "3")
+        .await
+        .problem(412, "version-conflict");
     assert_eq!(client.get(KEY).await.body, "2");
 
-    let known = client.call(Method::GET, KEY, &[("if-none-match", second.header("etag"))], "").await;
+    let known = client
+        .call(
+            Method::GET,
+            KEY,
+            &[("if-none-match", second.header("etag"))],
+            "",
+        )
+        .await;
     assert_eq!((known.status, known.body.len()), (304, 0));
-    let unknown = client.call(Method::GET, KEY, &[("if-none-match", first.header("etag"))], "").await;
+    let unknown = client
+        .call(
+            Method::GET,
+            KEY,
+            &[("if-none-match", first.header("etag"))],
+            "",
+        )
+        .await;
     assert_eq!(unknown.status, 200);
 
-    let stale = client.call(Method::DELETE, KEY, &[("if-match", first.header("etag"))], "").await;
+    let stale = client
+        .call(
+            Method::DELETE,
+            KEY,
+            &[("if-match", first.header("etag"))],
+            "",
+        )
+        .await;
     stale.problem(412, "version-conflict");
-    client.call(Method::DELETE, KEY, &[("if-match", second.header("etag"))], "").await.expect(204);
-    let gone = client.call(Method::DELETE, KEY, &[("if-match", "*")], "").await.problem(412, "version-conflict");
+    client
+        .call(
+            Method::DELETE,
+            KEY,
+            &[("if-match", second.header("etag"))],
+            "",
+        )
+        .await
+        .expect(204);
+    let gone = client
+        .call(Method::DELETE, KEY, &[("if-match", "*")], "")
+        .await
+        .problem(412, "version-conflict");
     assert_eq!(gone["current_revision"], 0);
     client.delete(KEY).await.expect(204);
     member.stop().await;
@@ -114,23 +223,49 @@ async fn a_list_is_a_snapshot_with_the_cursor_for_a_watch() {
     let member = Member::start().await;
     let client = member.client;
     for number in 0..5 {
-        client.call(Method::PUT, &format!("/v1/kv/a/{number}"), &[], number.to_string()).await.expect(201);
+        client
+            .call(
+                Method::PUT,
+                &format!("/v1/kv/a/{number}"),
+                &[],
+                number.to_string(),
+            )
+            .await
+            .expect(201);
     }
-    client.call(Method::PUT, "/v1/kv/b", &[], "").await.expect(201);
+    client
+        .call(Method::PUT, "/v1/kv/b", &[], "")
+        .await
+        .expect(201);
     let first = client.get("/v1/kv?prefix=a/&limit=2").await.expect(200);
     let revision = first["revision"].as_i64().unwrap();
     assert_eq!(first["cursor"], format!("{EPOCH}.{revision}"));
     assert_eq!(first["remaining"], 3, "after this page");
     client.delete("/v1/kv/a/3").await.expect(204);
-    let (mut keys, mut page) = (Vec::new(), first);
+    let mut keys = Vec::new();
+    let mut page = first;
     loop {
-        keys.extend(page["items"].as_array().unwrap().iter().map(|item| item["key"].as_str().unwrap().to_owned()));
+        keys.extend(
+            page["items"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|item| item["key"].as_str().unwrap().to_owned()),
+        );
         assert_eq!(page["revision"], revision);
-        let Some(token) = page["next_page_token"].as_str().map(str::to_owned) else { break };
-        page = client.get(&format!("/v1/kv?prefix=a/&limit=2&page_token={token}")).await.expect(200);
+        let Some(token) = page["next_page_token"].as_str().map(str::to_owned) else {
+            break;
+        };
+        page = client
+            .get(&format!("/v1/kv?prefix=a/&limit=2&page_token={token}"))
+            .await
+            .expect(200);
     }
     assert_eq!(keys, ["a/0", "a/1", "a/2", "a/3", "a/4"]);
-    let all = client.get("/v1/kv?prefix=&limit=1000&consistency=stale").await.expect(200);
+    let all = client
+        .get("/v1/kv?prefix=&limit=1000&consistency=stale")
+        .await
+        .expect(200);
     assert_eq!(all["items"].as_array().unwrap().len(), 5);
     member.stop().await;
 }
@@ -140,27 +275,66 @@ async fn a_level_of_the_tree_has_keys_and_folders() {
     let member = Member::start().await;
     let client = member.client;
     for key in ["a/x/1", "a/x/2/3", "a/y", "a/z/1", "a", "b/1"] {
-        client.call(Method::PUT, &format!("/v1/kv/{key}"), &[], "v").await.expect(201);
+        client
+            .call(Method::PUT, &format!("/v1/kv/{key}"), &[], "v")
+            .await
+            .expect(201);
     }
     let level = client.get("/v1/kv?prefix=a/&delimiter=/").await.expect(200);
     let folders = json!([{"prefix": "a/x/", "keys": 2}, {"prefix": "a/z/", "keys": 1}]);
-    assert_eq!((&level["folders"], level["items"].as_array().unwrap().len()), (&folders, 1));
-    assert_eq!((&level["items"][0]["key"], &level["items"][0]["value"]), (&"a/y".into(), &"v".into()));
-    assert_eq!((level.get("remaining"), level.get("next_page_token")), (None, None));
+    assert_eq!(
+        (&level["folders"], level["items"].as_array().unwrap().len()),
+        (&folders, 1)
+    );
+    assert_eq!(
+        (&level["items"][0]["key"], &level["items"][0]["value"]),
+        (&"a/y".into(), &"v".into())
+    );
+    assert_eq!(
+        (level.get("remaining"), level.get("next_page_token")),
+        (None, None)
+    );
     assert_eq!(level["cursor"], format!("{EPOCH}.{}", level["revision"]));
 
-    let first = client.get("/v1/kv?prefix=a/&delimiter=/&limit=2").await.expect(200);
+    let first = client
+        .get("/v1/kv?prefix=a/&delimiter=/&limit=2")
+        .await
+        .expect(200);
     client.delete("/v1/kv/a/z/1").await.expect(204);
     let token = first["next_page_token"].as_str().expect("there is more");
-    let second = client.get(&format!("/v1/kv?prefix=a/&delimiter=/&limit=2&page_token={token}")).await.expect(200);
-    assert_eq!((&second["folders"], second.get("next_page_token")), (&json!([folders[1]]), None), "as it was");
-    let before = format!("/v1/kv?prefix=a/&delimiter=/&revision={}", level["revision"]);
+    let second = client
+        .get(&format!(
+            "/v1/kv?prefix=a/&delimiter=/&limit=2&page_token={token}"
+        ))
+        .await
+        .expect(200);
+    assert_eq!(
+        (&second["folders"], second.get("next_page_token")),
+        (&json!([folders[1]]), None),
+        "as it was"
+    );
+    let before = format!(
+        "/v1/kv?prefix=a/&delimiter=/&revision={}",
+        level["revision"]
+    );
     assert_eq!(client.get(&before).await.expect(200)["folders"], folders);
-    client.put("/v1/latches/start", r#"{"count":3}"#).await.expect(201);
-    let managed = client.get("/v1/kv?prefix=/default/&delimiter=/").await.expect(200);
-    assert_eq!(managed["folders"], json!([{"prefix": "/default/latches/", "keys": 1, "managed": true}]));
+    client
+        .put("/v1/latches/start", r#"{"count":3}"#)
+        .await
+        .expect(201);
+    let managed = client
+        .get("/v1/kv?prefix=/default/&delimiter=/")
+        .await
+        .expect(200);
+    assert_eq!(
+        managed["folders"],
+        json!([{"prefix": "/default/latches/", "keys": 1, "managed": true}])
+    );
     for delimiter in ["", "12345678901234567"] {
-        client.get(&format!("/v1/kv?prefix=a/&delimiter={delimiter}")).await.problem(400, "invalid-request");
+        client
+            .get(&format!("/v1/kv?prefix=a/&delimiter={delimiter}"))
+            .await
+            .problem(400, "invalid-request");
     }
     member.stop().await;
 }
@@ -169,25 +343,52 @@ async fn a_level_of_the_tree_has_keys_and_folders() {
 async fn compacted_revisions_are_gone() {
     let member = Member::start().await;
     let client = member.client;
-    let first = client.call(Method::PUT, "/v1/kv/a", &[], "1").await.expect(201);
-    let listed = client.call(Method::PUT, "/v1/kv/b", &[], "1").await.expect(201);
+    let first = client
+        .call(Method::PUT, "/v1/kv/a", &[], "1")
+        .await
+        .expect(201);
+    let listed = client
+        .call(Method::PUT, "/v1/kv/b", &[], "1")
+        .await
+        .expect(201);
     let page = client.get("/v1/kv?prefix=&limit=1").await.expect(200);
     assert_eq!(page["revision"], listed["mod_revision"]);
-    let last = client.call(Method::PUT, "/v1/kv/a", &[], "2").await.expect(200);
+    let last = client
+        .call(Method::PUT, "/v1/kv/a", &[], "2")
+        .await
+        .expect(200);
     let compact = Revision::new(last["mod_revision"].as_i64().unwrap());
-    member.handle().maintenance().compact(Identity::default(), compact, false).await.unwrap();
-    client.get(&format!("/v1/kv/a?revision={}", first["mod_revision"])).await.problem(410, "revision-compacted");
+    member
+        .handle()
+        .maintenance()
+        .compact(Identity::default(), compact, false)
+        .await
+        .unwrap();
+    client
+        .get(&format!("/v1/kv/a?revision={}", first["mod_revision"]))
+        .await
+        .problem(410, "revision-compacted");
     let token = page["next_page_token"].as_str().unwrap();
-    client.get(&format!("/v1/kv?prefix=&limit=1&page_token={token}")).await.problem(410, "page-expired");
+    client
+        .get(&format!("/v1/kv?prefix=&limit=1&page_token={token}"))
+        .await
+        .problem(410, "page-expired");
     member.stop().await;
 }
 
 #[tokio::test]
 async fn head_is_get_without_the_body() {
     let member = Member::start().await;
-    member.client.call(Method::PUT, KEY, &[], "blue").await.expect(201);
+    member
+        .client
+        .call(Method::PUT, KEY, &[], "blue")
+        .await
+        .expect(201);
     let head = member.client.call(Method::HEAD, KEY, &[], "").await;
-    assert_eq!((head.status, head.body.len(), head.header("content-length")), (200, 0, "4"));
+    assert_eq!(
+        (head.status, head.body.len(), head.header("content-length")),
+        (200, 0, "4")
+    );
     member.stop().await;
 }
 
@@ -195,11 +396,23 @@ async fn head_is_get_without_the_body() {
 async fn a_reader_sees_no_less_than_it_saw_elsewhere() {
     let member = Member::start().await;
     let client = member.client;
-    let written =
-        client.call(Method::PUT, KEY, &[], "1").await.expect(201)["mod_revision"].as_i64().expect("a revision");
-    for path in [format!("{KEY}?consistency=stale"), "/v1/kv?prefix=&consistency=stale".to_owned()] {
-        assert_eq!(client.get(&format!("{path}&min_revision={written}")).await.status, 200);
-        let future = client.get(&format!("{path}&min_revision={}", written + 1)).await;
+    let written = client.call(Method::PUT, KEY, &[], "1").await.expect(201)["mod_revision"]
+        .as_i64()
+        .expect("a revision");
+    for path in [
+        format!("{KEY}?consistency=stale"),
+        "/v1/kv?prefix=&consistency=stale".to_owned(),
+    ] {
+        assert_eq!(
+            client
+                .get(&format!("{path}&min_revision={written}"))
+                .await
+                .status,
+            200
+        );
+        let future = client
+            .get(&format!("{path}&min_revision={}", written + 1))
+            .await;
         future.problem(400, "revision-in-future");
     }
     member.stop().await;
@@ -214,12 +427,22 @@ async fn a_long_poll_ends_with_the_next_change() {
     assert_eq!(joined(first).await.body, "1", "it waits for the key");
     let tag = written.header("etag").to_owned();
     let poll = async move |wait: &'static str| {
-        client.call(Method::GET, &format!("{KEY}?wait={wait}"), &[("if-none-match", &tag)], "").await
+        client
+            .call(
+                Method::GET,
+                &format!("{KEY}?wait={wait}"),
+                &[("if-none-match", &tag)],
+                "",
+            )
+            .await
     };
     assert_eq!(poll("1ms").await.status, 304);
     let next = tokio::spawn(async move { poll("5m").await });
     client.call(Method::PUT, KEY, &[], "2").await.expect(200);
     assert_eq!(joined(next).await.body, "2");
-    client.get(&format!("{KEY}?wait=1s&revision=1")).await.problem(400, "invalid-request");
+    client
+        .get(&format!("{KEY}?wait=1s&revision=1"))
+        .await
+        .problem(400, "invalid-request");
     member.stop().await;
 }

@@ -15,12 +15,19 @@ async fn open(client: Client, document: &str) -> String {
 /// Lets a session expire, as if its client had died.
 fn let_end(member: &Member, session: &str) {
     let lease = LeaseId::new(i64::from_str_radix(session, 16).expect("an id"));
-    drop(member.handle().sessions().disconnect_grace(Identity::default(), lease, 0));
+    drop(
+        member
+            .handle()
+            .sessions()
+            .disconnect_grace(Identity::default(), lease, 0),
+    );
 }
 
 /// The event stream of a session with claims.
 async fn follow(client: Client, session: &str) -> Events {
-    let mut events = client.events(Method::GET, &format!("/v1/sessions/{session}/events"), &[]).await;
+    let mut events = client
+        .events(Method::GET, &format!("/v1/sessions/{session}/events"), &[])
+        .await;
     events.expect("session").await;
     events
 }
@@ -31,11 +38,15 @@ async fn a_lock_whose_holder_died_is_granted_when_its_delay_is_over() {
     let client = member.client;
     let waiting = client.session().await;
     let dying = open(client, r#"{"ttl":"60s","lock_delay":"1s"}"#).await;
-    let held = client.put(&format!("{ORDERS}/claims/{dying}"), "").await.expect(201);
+    let held = client
+        .put(&format!("{ORDERS}/claims/{dying}"), "")
+        .await
+        .expect(201);
     let mut events = follow(client, &dying).await;
     let_end(&member, &dying);
     let claim = format!("{ORDERS}/claims/{waiting}");
-    let (path_of_next, body) = (claim.clone(), r#"{"wait":"60s"}"#);
+    let path_of_next = claim.clone();
+    let body = r#"{"wait":"60s"}"#;
     let next = tokio::spawn(async move { client.put(&path_of_next, body).await });
     assert_eq!(events.expect("lost").await.data["reason"], "session-ended");
     let granted = joined(next).await.expect(201);
@@ -57,15 +68,31 @@ async fn a_dead_holder_holds_nothing_and_its_lock_can_be_freed() {
     events.expect("lost").await;
 
     let lock = client.get(ORDERS).await.expect(200);
-    assert_eq!((&lock["state"], &lock["holder"]["session_ended"]), (&"held".into(), &true.into()));
+    assert_eq!(
+        (&lock["state"], &lock["holder"]["session_ended"]),
+        (&"held".into(), &true.into())
+    );
     assert_eq!(client.get(&waiting).await.expect(200)["state"], "queued");
     client.get(&path).await.problem(404, "claim-not-found");
-    client.put(&path, "").await.problem(404, "session-not-found");
+    client
+        .put(&path, "")
+        .await
+        .problem(404, "session-not-found");
     let guard = format!("\"orders\";token={token}");
-    let late = client.call(Method::PUT, "/v1/kv/guarded", &[("if-lock", &guard)], "late").await;
+    let late = client
+        .call(
+            Method::PUT,
+            "/v1/kv/guarded",
+            &[("if-lock", &guard)],
+            "late",
+        )
+        .await;
     late.problem(412, "fencing-token-stale");
 
-    client.delete(&format!("{path}?force=true")).await.expect(204);
+    client
+        .delete(&format!("{path}?force=true"))
+        .await
+        .expect(204);
     let granted = client.get(&format!("{waiting}?wait=20s")).await.expect(200);
     assert_eq!(granted["state"], "held");
     member.stop().await;

@@ -13,8 +13,15 @@ async fn an_unclaimed_lock_is_free() {
     let lock = member.client.get("/v1/locks/orders").await.expect(200);
     assert_eq!(lock["state"], "free");
     assert_eq!((&lock["waiting"], &lock["queue"]), (&0.into(), &json!([])));
-    assert!(lock["holder"].is_null() && lock.get("holder").is_some() && lock.get("next_page_token").is_none());
-    assert_eq!((&lock["namespace"], &lock["resource"]), (&"default".into(), &"/v1/locks/orders".into()));
+    assert!(
+        lock["holder"].is_null()
+            && lock.get("holder").is_some()
+            && lock.get("next_page_token").is_none()
+    );
+    assert_eq!(
+        (&lock["namespace"], &lock["resource"]),
+        (&"default".into(), &"/v1/locks/orders".into())
+    );
     member.stop().await;
 }
 
@@ -25,20 +32,38 @@ async fn a_line_is_shown_page_by_page_as_it_was() {
     let mut sessions = Vec::new();
     for _ in 0..6 {
         let session = client.session().await;
-        client.put(&format!("/v1/locks/orders/claims/{session}"), KEEP).await;
+        client
+            .put(&format!("/v1/locks/orders/claims/{session}"), KEEP)
+            .await;
         sessions.push(session);
     }
     let (holder, waiters) = sessions.split_first().unwrap();
-    let (mut shown, mut query) = (Vec::new(), "limit=2".to_owned());
+    let mut shown = Vec::new();
+    let mut query = "limit=2".to_owned();
     loop {
-        let page = client.get(&format!("/v1/locks/orders?{query}")).await.expect(200);
-        assert_eq!((&page["holder"]["session"], &page["waiting"]), (&holder.as_str().into(), &5.into()));
+        let page = client
+            .get(&format!("/v1/locks/orders?{query}"))
+            .await
+            .expect(200);
+        assert_eq!(
+            (&page["holder"]["session"], &page["waiting"]),
+            (&holder.as_str().into(), &5.into())
+        );
         let queue = page["queue"].as_array().unwrap();
         assert!((1..=2).contains(&queue.len()));
-        shown.extend(queue.iter().map(|waiter| waiter["session"].as_str().unwrap().to_owned()));
+        shown.extend(
+            queue
+                .iter()
+                .map(|waiter| waiter["session"].as_str().unwrap().to_owned()),
+        );
         // All pages show the same revision, so this change is not visible.
-        client.delete(&format!("/v1/locks/orders/claims/{}", shown[0])).await.expect(204);
-        let Some(token) = page["next_page_token"].as_str() else { break };
+        client
+            .delete(&format!("/v1/locks/orders/claims/{}", shown[0]))
+            .await
+            .expect(204);
+        let Some(token) = page["next_page_token"].as_str() else {
+            break;
+        };
         query = format!("limit=2&page_token={token}");
     }
     assert_eq!(shown, waiters);
@@ -49,11 +74,20 @@ async fn a_line_is_shown_page_by_page_as_it_was() {
 async fn a_lock_below_another_is_another() {
     let member = Member::start().await;
     let client = member.client;
-    let claim = client.post("/v1/locks/a%2Fb/claims", r#"{"ttl":"1m"}"#).await.expect(201);
+    let claim = client
+        .post("/v1/locks/a%2Fb/claims", r#"{"ttl":"1m"}"#)
+        .await
+        .expect(201);
     assert_eq!(claim["lock"], "a/b");
-    client.post("/v1/locks/a/claims", r#"{"ttl":"1m"}"#).await.expect(201);
+    client
+        .post("/v1/locks/a/claims", r#"{"ttl":"1m"}"#)
+        .await
+        .expect(201);
     let lock = client.get("/v1/locks/a%2Fb").await.expect(200);
-    assert_eq!((&lock["holder"]["session"], &lock["name"]), (&claim["session"], &"a/b".into()));
+    assert_eq!(
+        (&lock["holder"]["session"], &lock["name"]),
+        (&claim["session"], &"a/b".into())
+    );
     assert_eq!(lock["etcd_prefix"], "/default/locks/a%2Fb");
     member.stop().await;
 }
@@ -62,39 +96,88 @@ async fn a_lock_below_another_is_another() {
 async fn namespaces_are_apart() {
     let member = Member::start().await;
     let client = member.client;
-    let answer = client.post("/v1/ns/shop/locks/orders/claims", r#"{"ttl":"1m"}"#).await;
+    let answer = client
+        .post("/v1/ns/shop/locks/orders/claims", r#"{"ttl":"1m"}"#)
+        .await;
     let claim = answer.expect(201);
     let session = claim["session"].as_str().unwrap();
-    assert_eq!(answer.header("location"), format!("/v1/ns/shop/locks/orders/claims/{session}"));
+    assert_eq!(
+        answer.header("location"),
+        format!("/v1/ns/shop/locks/orders/claims/{session}")
+    );
     assert_eq!(claim["etcd_key"], format!("/shop/locks/orders/{session}"));
-    assert_eq!(client.get("/v1/locks/orders").await.expect(200)["state"], "free");
-    assert_eq!(client.get("/v1/ns/default/locks/orders").await.expect(200)["state"], "free");
-    assert_eq!(client.get("/v1/ns/shop/sessions").await.expect(200)["items"][0]["id"], session);
-    assert_eq!(client.get("/v1/sessions").await.expect(200)["items"], json!([]));
+    assert_eq!(
+        client.get("/v1/locks/orders").await.expect(200)["state"],
+        "free"
+    );
+    assert_eq!(
+        client.get("/v1/ns/default/locks/orders").await.expect(200)["state"],
+        "free"
+    );
+    assert_eq!(
+        client.get("/v1/ns/shop/sessions").await.expect(200)["items"][0]["id"],
+        session
+    );
+    assert_eq!(
+        client.get("/v1/sessions").await.expect(200)["items"],
+        json!([])
+    );
     member.stop().await;
 }
 
-/// A contender as etcd's clients create it: a key below the prefix, with a lease and without a value.
+/// A contender as etcd's clients create it: a key below the prefix, with a lease and without a
+/// value.
 #[tokio::test]
 async fn etcds_contenders_stand_in_the_same_line() {
     let member = Member::start().await;
-    let (client, handle) = (member.client, member.handle());
-    let (_, lease, _) = handle.leases().grant(Identity::default(), LeaseId::NONE, 60).await.unwrap();
+    let client = member.client;
+    let handle = member.handle();
+    let (_, lease, _) = handle
+        .leases()
+        .grant(Identity::default(), LeaseId::NONE, 60)
+        .await
+        .unwrap();
     let key = Bytes::from(format!("/my/app/lock/{:x}", lease.get()));
-    let put = PutRequest { key, lease, ..PutRequest::default() };
+    let put = PutRequest {
+        key,
+        lease,
+        ..PutRequest::default()
+    };
     let token = handle.put(Identity::default(), put).await.unwrap().revision;
     let path = "/v1/ns/-/locks/%2Fmy%2Fapp%2Flock";
     let lock = client.get(path).await.expect(200);
     assert_eq!(lock["holder"]["session"], format!("{:x}", lease.get()));
     assert_eq!(lock["holder"]["token"], token.get());
-    assert_eq!((&lock["etcd_prefix"], &lock["resource"]), (&"/my/app/lock".into(), &path.into()));
-    client.post(&format!("{path}/claims"), r#"{"ttl":"1m","keep_place":true}"#).await.expect(202);
-    handle.leases().revoke(Identity::default(), lease).await.unwrap();
+    assert_eq!(
+        (&lock["etcd_prefix"], &lock["resource"]),
+        (&"/my/app/lock".into(), &path.into())
+    );
+    client
+        .post(
+            &format!("{path}/claims"),
+            r#"{"ttl":"1m","keep_place":true}"#,
+        )
+        .await
+        .expect(202);
+    handle
+        .leases()
+        .revoke(Identity::default(), lease)
+        .await
+        .unwrap();
     let lock = client.get(path).await.expect(200);
-    assert_eq!((&lock["waiting"], &lock["state"]), (&0.into(), &"held".into()));
+    assert_eq!(
+        (&lock["waiting"], &lock["state"]),
+        (&0.into(), &"held".into())
+    );
     // In another namespace the same name would be a different lock, so it is refused.
-    let refused = client.get("/v1/locks/%2Fmy%2Fapp%2Flock").await.problem(400, "invalid-request");
-    assert!(refused["detail"].as_str().unwrap().contains(path), "{refused}");
+    let refused = client
+        .get("/v1/locks/%2Fmy%2Fapp%2Flock")
+        .await
+        .problem(400, "invalid-request");
+    assert!(
+        refused["detail"].as_str().unwrap().contains(path),
+        "{refused}"
+    );
     member.stop().await;
 }
 
@@ -105,41 +188,83 @@ async fn locks_in_use_are_listed_by_name_page_by_page_as_they_were() {
     let session = client.session().await;
     let names = ["a", "a!", "a/b", "a0", "b"];
     for name in names {
-        client.put(&format!("/v1/locks/{}/claims/{session}", name.replace('/', "%2F")), "").await.expect(201);
+        client
+            .put(
+                &format!("/v1/locks/{}/claims/{session}", name.replace('/', "%2F")),
+                "",
+            )
+            .await
+            .expect(201);
     }
     let waiting = client.session().await;
-    client.put(&format!("/v1/locks/a/claims/{waiting}"), KEEP).await.expect(202);
-    let (mut found, mut query) = (Vec::new(), "prefix=a&limit=2".to_owned());
+    client
+        .put(&format!("/v1/locks/a/claims/{waiting}"), KEEP)
+        .await
+        .expect(202);
+    let mut found = Vec::new();
+    let mut query = "prefix=a&limit=2".to_owned();
     loop {
         let page = client.get(&format!("/v1/locks?{query}")).await.expect(200);
         for item in page["items"].as_array().unwrap() {
             assert_eq!(item["holder"]["session"], session.as_str());
             assert_eq!(item["waiting"], if item["name"] == "a" { 1 } else { 0 });
-            assert!(item.get("queue").is_none() && item["holder"].get("expires_in").is_none(), "{item}");
+            assert!(
+                item.get("queue").is_none() && item["holder"].get("expires_in").is_none(),
+                "{item}"
+            );
             found.push(item["name"].as_str().unwrap().to_owned());
         }
         // All pages show the same revision, so this change is not visible.
-        client.delete(&format!("/v1/locks/a0/claims/{session}")).await.expect(204);
-        let Some(token) = page["next_page_token"].as_str() else { break };
+        client
+            .delete(&format!("/v1/locks/a0/claims/{session}"))
+            .await
+            .expect(204);
+        let Some(token) = page["next_page_token"].as_str() else {
+            break;
+        };
         query = format!("prefix=a&limit=2&page_token={token}");
     }
     found.sort();
     assert_eq!(found, names[..4]);
-    let rest = client.get("/v1/locks").await.expect(200)["items"].as_array().unwrap().len();
+    let rest = client.get("/v1/locks").await.expect(200)["items"]
+        .as_array()
+        .unwrap()
+        .len();
     assert_eq!(rest, 4);
 
-    client.put("/v1/semaphores/idle", r#"{"limit":2}"#).await.expect(201);
+    client
+        .put("/v1/semaphores/idle", r#"{"limit":2}"#)
+        .await
+        .expect(201);
     let semaphore = client.get("/v1/semaphores").await.expect(200)["items"][0].clone();
-    assert_eq!((&semaphore["name"], &semaphore["resource"]), (&"idle".into(), &"/v1/semaphores/idle".into()));
-    assert_eq!((&semaphore["limit"], &semaphore["holding"]), (&2.into(), &0.into()));
+    assert_eq!(
+        (&semaphore["name"], &semaphore["resource"]),
+        (&"idle".into(), &"/v1/semaphores/idle".into())
+    );
+    assert_eq!(
+        (&semaphore["limit"], &semaphore["holding"]),
+        (&2.into(), &0.into())
+    );
     let set = format!("/v1/lock-sets/both/claims/{session}");
     client.put(&set, r#"{"locks":["x","y"]}"#).await.expect(201);
-    client.put(&format!("/v1/rw-locks/catalog/claims/{session}"), "").await.expect(201);
+    client
+        .put(&format!("/v1/rw-locks/catalog/claims/{session}"), "")
+        .await
+        .expect(201);
     for (kind, name) in [("rw-locks", "catalog"), ("lock-sets", "both")] {
         let page = client.get(&format!("/v1/{kind}")).await.expect(200);
-        assert_eq!((&page["items"][0]["name"], page["items"].as_array().unwrap().len()), (&name.into(), 1));
+        assert_eq!(
+            (
+                &page["items"][0]["name"],
+                page["items"].as_array().unwrap().len()
+            ),
+            (&name.into(), 1)
+        );
     }
-    client.get("/v1/ns/-/locks").await.problem(400, "invalid-request");
+    client
+        .get("/v1/ns/-/locks")
+        .await
+        .problem(400, "invalid-request");
     member.stop().await;
 }
 
@@ -147,25 +272,44 @@ async fn locks_in_use_are_listed_by_name_page_by_page_as_they_were() {
 async fn a_lock_is_followed_through_its_holders_and_its_queue() {
     let member = Member::start().await;
     let client = member.client;
-    let mut events = client.events(Method::GET, "/v1/locks/orders/events", &[]).await;
+    let mut events = client
+        .events(Method::GET, "/v1/locks/orders/events", &[])
+        .await;
     events.expect("free").await;
     assert_eq!(events.expect("queue").await.data["waiting"], 0);
-    let (first, second) = (client.session().await, client.session().await);
+    let first = client.session().await;
+    let second = client.session().await;
     let claim = |session: &str| format!("/v1/locks/orders/claims/{session}");
     client.put(&claim(&first), "").await.expect(201);
     let held = events.expect("held").await;
     assert_eq!(held.data["holder"]["session"], first.as_str());
     client.put(&claim(&second), KEEP).await.expect(202);
     let queue = events.expect("queue").await.data["queue"].clone();
-    assert_eq!((&queue[0]["session"], queue[0].get("token")), (&second.as_str().into(), None));
+    assert_eq!(
+        (&queue[0]["session"], queue[0].get("token")),
+        (&second.as_str().into(), None)
+    );
     client.delete(&claim(&first)).await.expect(204);
-    assert_eq!(events.expect("held").await.data["holder"]["session"], second.as_str());
+    assert_eq!(
+        events.expect("held").await.data["holder"]["session"],
+        second.as_str()
+    );
     assert_eq!(events.expect("queue").await.data["waiting"], 0);
     client.delete(&claim(&second)).await.expect(204);
     let free = events.expect("free").await;
 
-    let mut again = client.events(Method::GET, &format!("/v1/locks/orders/events?cursor={}", held.id), &[]).await;
-    assert_eq!(again.expect("queue").await.data["waiting"], 1, "the changes after the cursor, each once");
+    let mut again = client
+        .events(
+            Method::GET,
+            &format!("/v1/locks/orders/events?cursor={}", held.id),
+            &[],
+        )
+        .await;
+    assert_eq!(
+        again.expect("queue").await.data["waiting"],
+        1,
+        "the changes after the cursor, each once"
+    );
     for expected in ["held", "queue"] {
         again.expect(expected).await;
     }
@@ -176,21 +320,48 @@ async fn a_lock_is_followed_through_its_holders_and_its_queue() {
 #[tokio::test]
 async fn a_stream_keeps_the_order_of_a_queue_that_is_longer_than_its_events() {
     let member = Member::start().await;
-    let (client, handle) = (member.client, member.handle());
+    let client = member.client;
+    let handle = member.handle();
     // Older keys come later in byte order.
     let key = |nth: usize| Bytes::from(format!("/default/locks/long/{:x}", 0xfff - nth));
     for nth in 0..130 {
-        handle.put(Identity::default(), PutRequest { key: key(nth), ..PutRequest::default() }).await.unwrap();
+        handle
+            .put(
+                Identity::default(),
+                PutRequest {
+                    key: key(nth),
+                    ..PutRequest::default()
+                },
+            )
+            .await
+            .unwrap();
     }
-    let mut events = client.events(Method::GET, "/v1/locks/long/events", &[]).await;
+    let mut events = client
+        .events(Method::GET, "/v1/locks/long/events", &[])
+        .await;
     for nth in 0..5 {
         let session = |nth: usize| format!("{:x}", 0xfff - nth);
         let holder = events.expect("held").await.data["holder"]["session"].clone();
-        assert!(holder.as_str().unwrap().ends_with(&session(nth)), "{holder}");
+        assert!(
+            holder.as_str().unwrap().ends_with(&session(nth)),
+            "{holder}"
+        );
         let queue = events.expect("queue").await.data;
-        assert_eq!((&queue["waiting"], queue["queue"].as_array().unwrap().len()), (&json!(129 - nth), 100));
-        assert!(queue["queue"][99]["session"].as_str().unwrap().ends_with(&session(nth + 100)), "{queue}");
-        let first = model::DeleteRequest { range: model::KeyRange::Single(key(nth)), prev_kv: false };
+        assert_eq!(
+            (&queue["waiting"], queue["queue"].as_array().unwrap().len()),
+            (&json!(129 - nth), 100)
+        );
+        assert!(
+            queue["queue"][99]["session"]
+                .as_str()
+                .unwrap()
+                .ends_with(&session(nth + 100)),
+            "{queue}"
+        );
+        let first = model::DeleteRequest {
+            range: model::KeyRange::Single(key(nth)),
+            prev_kv: false,
+        };
         handle.delete(Identity::default(), first).await.unwrap();
     }
     member.stop().await;

@@ -14,7 +14,9 @@ async fn page(client: Client) -> String {
 
 /// The value of a series, if it exists.
 fn number(page: &str, series: &str) -> Option<f64> {
-    let line = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))?;
+    let line = page
+        .lines()
+        .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))?;
     Some(line.parse().expect("a number"))
 }
 
@@ -26,7 +28,10 @@ async fn until(client: Client, series: &str, expected: f64) {
         if number(&page, series).is_some_and(|number| (number - expected).abs() < 0.5) {
             return;
         }
-        assert!(Instant::now() < deadline, "{series} shall be {expected}\n{page}");
+        assert!(
+            Instant::now() < deadline,
+            "{series} shall be {expected}\n{page}"
+        );
     }
 }
 
@@ -35,7 +40,8 @@ async fn a_request_that_waits_for_a_lock_is_not_slow() {
     let member = Member::start().await;
     let client = member.client;
     let claim = async || format!("/v1/locks/orders/claims/{}", client.session().await);
-    let (holds, waits) = (claim().await, claim().await);
+    let holds = claim().await;
+    let waits = claim().await;
     client.put(&holds, "").await.expect(201);
     let took = format!("quorate_rest_request_duration_seconds_sum{{{CLAIM}}}");
     let before = number(&page(client).await, &took).expect("a claim was made");
@@ -45,7 +51,10 @@ async fn a_request_that_waits_for_a_lock_is_not_slow() {
     client.until_waiting("orders", 1).await;
     let waits_since = Instant::now();
     until(client, "quorate_claims_waiting", 1.0).await;
-    client.get("/v1/kv/nothing?wait=300ms").await.problem(404, "key-not-found");
+    client
+        .get("/v1/kv/nothing?wait=300ms")
+        .await
+        .problem(404, "key-not-found");
     let waited = waits_since.elapsed();
     client.delete(&holds).await.expect(204);
     joined(waiting).await.expect(201);
@@ -53,7 +62,10 @@ async fn a_request_that_waits_for_a_lock_is_not_slow() {
 
     let page = page(client).await;
     let worked = number(&page, &took).expect("a number") - before;
-    assert!(worked < (all - waited / 2).as_secs_f64(), "{worked} s of {all:?}, of which it waited {waited:?}");
+    assert!(
+        worked < (all - waited / 2).as_secs_f64(),
+        "{worked} s of {all:?}, of which it waited {waited:?}"
+    );
     let made = format!("quorate_rest_requests_total{{{CLAIM},code=\"201\",problem=\"\"}}");
     for (series, expected) in [
         (&*made, 2.0),
@@ -71,10 +83,24 @@ async fn a_request_that_waits_for_a_lock_is_not_slow() {
 async fn no_name_that_a_client_chose_is_a_label() {
     let member = Member::start().await;
     let client = member.client;
-    client.get("/v1/ns/zebra/sessions/1f").await.problem(404, "session-not-found");
-    client.get("/v1/kv/zebra/key").await.problem(404, "key-not-found");
+    client
+        .get("/v1/ns/zebra/sessions/1f")
+        .await
+        .problem(404, "session-not-found");
+    client
+        .get("/v1/kv/zebra/key")
+        .await
+        .problem(404, "key-not-found");
     client.get("/v1/zebra").await.problem(404, "not-found");
-    client.call(Method::from_bytes(b"ZEBRA").expect("a token"), "/v1/cluster", &[], "").await.expect(405);
+    client
+        .call(
+            Method::from_bytes(b"ZEBRA").expect("a token"),
+            "/v1/cluster",
+            &[],
+            "",
+        )
+        .await
+        .expect(405);
     let events = client.watch("prefix=zebra", &[]).await;
     let page = page(client).await;
     for (method, route, code, problem) in [
@@ -84,12 +110,16 @@ async fn no_name_that_a_client_chose_is_a_label() {
         ("other", "/v1/cluster", "405", "method-not-allowed"),
         ("GET", "/v1/watch", "200", ""),
     ] {
-        let labels = format!(r#"method="{method}",route="{route}",code="{code}",problem="{problem}""#);
+        let labels =
+            format!(r#"method="{method}",route="{route}",code="{code}",problem="{problem}""#);
         let series = format!("quorate_rest_requests_total{{{labels}}}");
         assert_eq!(number(&page, &series), Some(1.0), "{series}\n{page}");
     }
     assert!(!page.to_lowercase().contains("zebra"), "{page}");
-    assert_eq!(number(&page, r#"quorate_rest_streams{route="/v1/watch"}"#), Some(1.0));
+    assert_eq!(
+        number(&page, r#"quorate_rest_streams{route="/v1/watch"}"#),
+        Some(1.0)
+    );
     drop(events);
     until(client, r#"quorate_rest_streams{route="/v1/watch"}"#, 0.0).await;
     member.stop().await;

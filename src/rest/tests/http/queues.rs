@@ -11,7 +11,10 @@ const JOBS: &str = "/v1/queues/jobs";
 const TTL: &str = r#"{"ttl":"1m"}"#;
 
 async fn send(client: Client, text: &'static str) -> Value {
-    client.call(Method::POST, &format!("{JOBS}/messages"), &[], text).await.expect(201)
+    client
+        .call(Method::POST, &format!("{JOBS}/messages"), &[], text)
+        .await
+        .expect(201)
 }
 
 async fn take(client: Client, document: &str) -> Answer {
@@ -42,19 +45,43 @@ async fn messages_are_taken_in_order_and_settled() {
     send(client, "two").await;
     let answer = take(client, TTL).await;
     let first = answer.expect(201);
-    assert_eq!((&first["value"], &first["attempt"]), (&"one".into(), &1.into()));
-    assert_eq!((&first["ttl"], &first["client_deadline"]), (&"60s".into(), &"40s".into()));
-    assert_eq!((&first["message"], answer.header("location")), (&sent["message"], &*claim(&first)));
+    assert_eq!(
+        (&first["value"], &first["attempt"]),
+        (&"one".into(), &1.into())
+    );
+    assert_eq!(
+        (&first["ttl"], &first["client_deadline"]),
+        (&"60s".into(), &"40s".into())
+    );
+    assert_eq!(
+        (&first["message"], answer.header("location")),
+        (&sent["message"], &*claim(&first))
+    );
     let second = take(client, TTL).await.expect(201);
     assert!(second["token"].as_i64() > first["token"].as_i64());
     let state = client.get(JOBS).await.expect(200);
-    assert_eq!((&state["messages"], &state["on_loan"], &state["delayed"]), (&2.into(), &2.into(), &0.into()));
+    assert_eq!(
+        (&state["messages"], &state["on_loan"], &state["delayed"]),
+        (&2.into(), &2.into(), &0.into())
+    );
     client.delete(&claim(&first)).await.expect(204);
-    client.delete(&claim(&first)).await.problem(404, "claim-not-found");
-    client.post(&format!("{}/nack", claim(&second)), "").await.expect(204);
+    client
+        .delete(&claim(&first))
+        .await
+        .problem(404, "claim-not-found");
+    client
+        .post(&format!("{}/nack", claim(&second)), "")
+        .await
+        .expect(204);
     let again = take(client, TTL).await.expect(201);
-    assert_eq!((&again["value"], &again["attempt"]), (&"two".into(), &2.into()));
-    client.delete(&claim(&second)).await.problem(404, "claim-not-found");
+    assert_eq!(
+        (&again["value"], &again["attempt"]),
+        (&"two".into(), &2.into())
+    );
+    client
+        .delete(&claim(&second))
+        .await
+        .problem(404, "claim-not-found");
     client.delete(&claim(&again)).await.expect(204);
     assert_eq!(client.get(JOBS).await.expect(200)["messages"], 0);
     member.stop().await;
@@ -66,15 +93,28 @@ async fn a_message_comes_back_when_its_consumer_ends() {
     let client = member.client;
     let session = client.session().await;
     send(client, "job").await;
-    let lost = take(client, &format!(r#"{{"session":"{session}"}}"#)).await.expect(201);
+    let lost = take(client, &format!(r#"{{"session":"{session}"}}"#))
+        .await
+        .expect(201);
     assert_eq!(lost["session"], session);
     let waiting = tokio::spawn(async move { take(client, r#"{"ttl":"1m","wait":"1m"}"#).await });
-    client.delete(&format!("/v1/sessions/{session}")).await.expect(204);
+    client
+        .delete(&format!("/v1/sessions/{session}"))
+        .await
+        .expect(204);
     let again = joined(waiting).await.expect(201);
-    assert_eq!((&again["message"], &again["attempt"]), (&lost["message"], &2.into()));
-    client.delete(&claim(&lost)).await.problem(404, "claim-not-found");
+    assert_eq!(
+        (&again["message"], &again["attempt"]),
+        (&lost["message"], &2.into())
+    );
+    client
+        .delete(&claim(&lost))
+        .await
+        .problem(404, "claim-not-found");
     client.delete(&claim(&again)).await.expect(204);
-    take(client, &format!(r#"{{"session":"{session}"}}"#)).await.problem(404, "session-not-found");
+    take(client, &format!(r#"{{"session":"{session}"}}"#))
+        .await
+        .problem(404, "session-not-found");
     member.stop().await;
 }
 
@@ -84,12 +124,38 @@ async fn a_loan_ends_by_itself() {
     let client = member.client;
     send(client, "job").await;
     take(client, r#"{"ttl":"1s"}"#).await.expect(201);
-    assert_eq!(take(client, r#"{"ttl":"1m","wait":"1m"}"#).await.expect(201)["attempt"], 2);
-    client.call(Method::POST, &format!("{JOBS}/messages?delay=5m"), &[], "much later").await.expect(201);
+    assert_eq!(
+        take(client, r#"{"ttl":"1m","wait":"1m"}"#)
+            .await
+            .expect(201)["attempt"],
+        2
+    );
+    client
+        .call(
+            Method::POST,
+            &format!("{JOBS}/messages?delay=5m"),
+            &[],
+            "much later",
+        )
+        .await
+        .expect(201);
     assert_eq!(client.get(JOBS).await.expect(200)["delayed"], 1);
     take(client, TTL).await.expect(204);
-    client.call(Method::POST, &format!("{JOBS}/messages?delay=1s"), &[], "later").await.expect(201);
-    assert_eq!(take(client, r#"{"ttl":"1m","wait":"1m"}"#).await.expect(201)["value"], "later");
+    client
+        .call(
+            Method::POST,
+            &format!("{JOBS}/messages?delay=1s"),
+            &[],
+            "later",
+        )
+        .await
+        .expect(201);
+    assert_eq!(
+        take(client, r#"{"ttl":"1m","wait":"1m"}"#)
+            .await
+            .expect(201)["value"],
+        "later"
+    );
     member.stop().await;
 }
 
@@ -98,7 +164,13 @@ async fn each_message_goes_to_one_waiting_consumer() {
     let member = Member::start().await;
     let client = member.client;
     let consumers: Vec<_> = (0..6)
-        .map(|_| tokio::spawn(async move { take(client, r#"{"ttl":"1m","wait":"1m"}"#).await.expect(201) }))
+        .map(|_| {
+            tokio::spawn(async move {
+                take(client, r#"{"ttl":"1m","wait":"1m"}"#)
+                    .await
+                    .expect(201)
+            })
+        })
         .collect();
     while member.handle().watch_counters().watchers.get() == 0 {
         tokio::task::yield_now().await;
@@ -143,15 +215,34 @@ async fn a_message_becomes_a_dead_letter_after_too_many_attempts() {
     let member = Member::start().await;
     let client = member.client;
     let set = client.put(JOBS, r#"{"max_attempts":1}"#).await.expect(200);
-    assert_eq!((&set["max_attempts"], &set["dead_letters"]), (&1.into(), &"jobs.dead".into()));
+    assert_eq!(
+        (&set["max_attempts"], &set["dead_letters"]),
+        (&1.into(), &"jobs.dead".into())
+    );
     send(client, "poison").await;
     let loan = take(client, TTL).await.expect(201);
-    client.post(&format!("{}/nack", claim(&loan)), r#"{"delay":"1s"}"#).await.expect(204);
+    client
+        .post(&format!("{}/nack", claim(&loan)), r#"{"delay":"1s"}"#)
+        .await
+        .expect(204);
     until(client, |state| state["delayed"] == 0).await;
     take(client, TTL).await.expect(204);
-    let dead = client.post("/v1/queues/jobs.dead/claims", TTL).await.expect(201);
-    assert_eq!((&dead["value"], &dead["message"]), (&"poison".into(), &loan["message"]));
-    assert!(client.put(JOBS, "").await.expect(200).get("max_attempts").is_none());
+    let dead = client
+        .post("/v1/queues/jobs.dead/claims", TTL)
+        .await
+        .expect(201);
+    assert_eq!(
+        (&dead["value"], &dead["message"]),
+        (&"poison".into(), &loan["message"])
+    );
+    assert!(
+        client
+            .put(JOBS, "")
+            .await
+            .expect(200)
+            .get("max_attempts")
+            .is_none()
+    );
     member.stop().await;
 }
 
@@ -168,11 +259,23 @@ async fn invalid_requests_are_refused() {
     ] {
         take(client, document).await.problem(400, "invalid-request");
     }
-    client.put(JOBS, r#"{"max_attempts":0}"#).await.problem(400, "invalid-request");
-    client.call(Method::POST, &format!("{JOBS}/messages?delay=x"), &[], "m").await.problem(400, "invalid-request");
+    client
+        .put(JOBS, r#"{"max_attempts":0}"#)
+        .await
+        .problem(400, "invalid-request");
+    client
+        .call(Method::POST, &format!("{JOBS}/messages?delay=x"), &[], "m")
+        .await
+        .problem(400, "invalid-request");
     for loan in ["x", ".1", "1.0", "1.x"] {
-        client.delete(&format!("{JOBS}/claims/{loan}")).await.problem(400, "invalid-request");
+        client
+            .delete(&format!("{JOBS}/claims/{loan}"))
+            .await
+            .problem(400, "invalid-request");
     }
-    client.delete(&format!("{JOBS}/claims/1.1")).await.problem(404, "claim-not-found");
+    client
+        .delete(&format!("{JOBS}/claims/1.1"))
+        .await
+        .problem(404, "claim-not-found");
     member.stop().await;
 }

@@ -8,38 +8,83 @@ use crate::support::{Client, Issuer, Member, secured};
 use crate::tenants::User;
 
 async fn set(client: Client, namespace: &str, quota: &Value) -> Value {
-    client.put(&format!("/v1/namespaces/{namespace}/quota"), &quota.to_string()).await.expect(200)
+    client
+        .put(
+            &format!("/v1/namespaces/{namespace}/quota"),
+            &quota.to_string(),
+        )
+        .await
+        .expect(200)
 }
 
 #[tokio::test]
 async fn a_tenant_is_limited_by_its_quota_and_gets_advice() {
     let member = Member::start().await;
     let client = member.client;
-    client.put("/v1/ns/pay/counters/a", r#"{"value":1}"#).await.expect(200);
-    assert_eq!(client.get("/v1/namespaces/pay").await.expect(200), json!({"name": "pay"}));
+    client
+        .put("/v1/ns/pay/counters/a", r#"{"value":1}"#)
+        .await
+        .expect(200);
+    assert_eq!(
+        client.get("/v1/namespaces/pay").await.expect(200),
+        json!({"name": "pay"})
+    );
     let tenant = set(client, "pay", &json!({"keys": 2, "sessions": 1})).await;
     assert_eq!(tenant["quota"], json!({"keys": 2, "sessions": 1}));
     assert_eq!(tenant["usage"]["keys"], 1);
 
-    let session = client.post("/v1/ns/pay/sessions", r#"{"ttl":"5m"}"#).await.expect(201);
-    let refused = client.put("/v1/ns/pay/counters/b", r#"{"value":1}"#).await.problem(429, "quota-exceeded");
+    let session = client
+        .post("/v1/ns/pay/sessions", r#"{"ttl":"5m"}"#)
+        .await
+        .expect(201);
+    let refused = client
+        .put("/v1/ns/pay/counters/b", r#"{"value":1}"#)
+        .await
+        .problem(429, "quota-exceeded");
     assert_eq!(refused["violated-policies"], json!(["keys"]));
     let detail = refused["detail"].as_str().expect("a text");
-    assert!(detail.contains("no more than 2 keys") && detail.contains("higher quota"), "{detail}");
+    assert!(
+        detail.contains("no more than 2 keys") && detail.contains("higher quota"),
+        "{detail}"
+    );
     // Every API is subject to the quota, and only in this namespace.
     let put = r#"{"key":"L3BheS9jb3VudGVycy9i"}"#;
     let headers = [("content-type", "application/json")];
-    assert_eq!(client.ask(Method::POST, "/v3/kv/put", &headers, put).await.status, 429);
-    client.put("/v1/counters/b", r#"{"value":1}"#).await.expect(200);
+    assert_eq!(
+        client
+            .ask(Method::POST, "/v3/kv/put", &headers, put)
+            .await
+            .status,
+        429
+    );
+    client
+        .put("/v1/counters/b", r#"{"value":1}"#)
+        .await
+        .expect(200);
 
     set(client, "pay", &json!({"sessions": 1})).await;
-    let refused = client.post("/v1/ns/pay/sessions", r#"{"ttl":"5m"}"#).await.problem(429, "quota-exceeded");
+    let refused = client
+        .post("/v1/ns/pay/sessions", r#"{"ttl":"5m"}"#)
+        .await
+        .problem(429, "quota-exceeded");
     assert_eq!(refused["violated-policies"], json!(["sessions"]));
-    client.delete(&format!("/v1/ns/pay/sessions/{}", session["id"].as_str().expect("an id"))).await.expect(204);
-    client.post("/v1/ns/pay/sessions", r#"{"ttl":"5m"}"#).await.expect(201);
+    client
+        .delete(&format!(
+            "/v1/ns/pay/sessions/{}",
+            session["id"].as_str().expect("an id")
+        ))
+        .await
+        .expect(204);
+    client
+        .post("/v1/ns/pay/sessions", r#"{"ttl":"5m"}"#)
+        .await
+        .expect(201);
 
     client.delete("/v1/namespaces/pay/quota").await.expect(204);
-    client.post("/v1/ns/pay/sessions", r#"{"ttl":"5m"}"#).await.expect(201);
+    client
+        .post("/v1/ns/pay/sessions", r#"{"ttl":"5m"}"#)
+        .await
+        .expect(201);
     member.stop().await;
 }
 
@@ -48,22 +93,42 @@ async fn headers_have_the_write_rate_without_keepalives() {
     let member = Member::start().await;
     let client = member.client;
     let session = client.session().await;
-    set(client, "default", &json!({"writes_per_second": 1, "writes_per_second_per_subject": 1000})).await;
+    set(
+        client,
+        "default",
+        &json!({"writes_per_second": 1, "writes_per_second_per_subject": 1000}),
+    )
+    .await;
     let first = client.put("/v1/counters/a", r#"{"value":1}"#).await;
     first.expect(200);
-    assert_eq!(first.header("ratelimit-policy"), r#""writes-of-subject";q=1000;w=1, "writes";q=1;w=1"#);
-    assert_eq!(first.header("ratelimit"), r#""writes-of-subject";a=999;w=1, "writes";a=0;w=1"#);
+    assert_eq!(
+        first.header("ratelimit-policy"),
+        r#""writes-of-subject";q=1000;w=1, "writes";q=1;w=1"#
+    );
+    assert_eq!(
+        first.header("ratelimit"),
+        r#""writes-of-subject";a=999;w=1, "writes";a=0;w=1"#
+    );
     // Two more requests at once. The rate allows one per second.
     let write = || client.put("/v1/counters/a", r#"{"value":1}"#);
     let (one, other) = tokio::join!(write(), write());
     let refused = if one.status == 429 { one } else { other };
-    assert_eq!(refused.problem(429, "quota-exceeded")["violated-policies"], json!(["writes"]));
+    assert_eq!(
+        refused.problem(429, "quota-exceeded")["violated-policies"],
+        json!(["writes"])
+    );
     assert_eq!(refused.header("retry-after"), "1");
     for _ in 0..5 {
-        client.post(&format!("/v1/sessions/{session}/keepalive"), "").await.expect(200);
+        client
+            .post(&format!("/v1/sessions/{session}/keepalive"), "")
+            .await
+            .expect(200);
         client.get("/v1/counters/a").await.expect(200);
     }
-    client.delete(&format!("/v1/sessions/{session}")).await.expect(204);
+    client
+        .delete(&format!("/v1/sessions/{session}"))
+        .await
+        .expect(204);
     member.stop().await;
 }
 
@@ -76,14 +141,26 @@ async fn streams_and_waiters_are_counted_while_they_last() {
     let mut first = client.events(Method::GET, path, &[]).await;
     first.expect("no-leader").await;
     assert_eq!(first.headers["ratelimit"], r#""streams";a=0"#);
-    assert_eq!(first.headers["ratelimit-policy"], r#""streams";q=1;qu="concurrent-requests""#);
-    assert_eq!(client.get(path).await.problem(429, "quota-exceeded")["violated-policies"], json!(["streams"]));
+    assert_eq!(
+        first.headers["ratelimit-policy"],
+        r#""streams";q=1;qu="concurrent-requests""#
+    );
+    assert_eq!(
+        client.get(path).await.problem(429, "quota-exceeded")["violated-policies"],
+        json!(["streams"])
+    );
     let claimed = client.post("/v1/locks/a/claims", r#"{"ttl":"5m"}"#).await;
-    assert_eq!(claimed.problem(429, "quota-exceeded")["violated-policies"], json!(["waiters"]));
+    assert_eq!(
+        claimed.problem(429, "quota-exceeded")["violated-policies"],
+        json!(["waiters"])
+    );
     drop(first);
     let deadline = tokio::time::Instant::now() + crate::support::PATIENCE;
     while client.ask(Method::HEAD, path, &[], "").await.status == 429 {
-        assert!(tokio::time::Instant::now() < deadline, "the slot has to become free");
+        assert!(
+            tokio::time::Instant::now() < deadline,
+            "the slot has to become free"
+        );
     }
     member.stop().await;
 }
@@ -92,16 +169,31 @@ async fn streams_and_waiters_are_counted_while_they_last() {
 async fn namespaces_are_found_by_their_keys() {
     let member = Member::start().await;
     let client = member.client;
-    for key in ["/pay-old/a", "/pay/a", "/pay/b", "/shop/a", "/not one/a", "/none", "none/a", "//a"] {
+    for key in [
+        "/pay-old/a",
+        "/pay/a",
+        "/pay/b",
+        "/shop/a",
+        "/not one/a",
+        "/none",
+        "none/a",
+        "//a",
+    ] {
         client
-            .call(Method::PUT, &format!("/v1/kv/{}", key.replace('/', "%2F").replace(' ', "%20")), &[], "")
+            .call(
+                Method::PUT,
+                &format!("/v1/kv/{}", key.replace('/', "%2F").replace(' ', "%20")),
+                &[],
+                "",
+            )
             .await
             .expect(201);
     }
     set(client, "empty", &json!({})).await;
     let names = |page: &Value| -> Vec<String> {
         let all = page["items"].as_array().expect("a list").iter();
-        all.map(|namespace| namespace["name"].as_str().expect("a name").to_owned()).collect()
+        all.map(|namespace| namespace["name"].as_str().expect("a name").to_owned())
+            .collect()
     };
     let all = client.get("/v1/namespaces").await.expect(200);
     assert_eq!(names(&all), ["empty", "pay-old", "pay", "shop"]);
@@ -110,11 +202,16 @@ async fn namespaces_are_found_by_their_keys() {
     loop {
         let page = client.get(&path).await.expect(200);
         paged.extend(names(&page));
-        let Some(token) = page["next_page_token"].as_str() else { break };
+        let Some(token) = page["next_page_token"].as_str() else {
+            break;
+        };
         path = format!("/v1/namespaces?limit=1&page_token={token}");
     }
     assert_eq!(paged, names(&all));
-    client.put("/v1/namespaces/-/quota", "{}").await.problem(400, "invalid-request");
+    client
+        .put("/v1/namespaces/-/quota", "{}")
+        .await
+        .problem(400, "invalid-request");
     member.stop().await;
 }
 
@@ -126,15 +223,32 @@ async fn a_queue_is_emptied_although_its_namespace_is_full() {
     set(client, "pay", &json!({"keys": 4})).await;
     let jobs = "/v1/ns/pay/queues/jobs";
     let mut sent = 0;
-    while client.call(Method::POST, &format!("{jobs}/messages"), &[], "job").await.status == 201 {
+    while client
+        .call(Method::POST, &format!("{jobs}/messages"), &[], "job")
+        .await
+        .status
+        == 201
+    {
         sent += 1;
     }
     assert!(sent > 0);
     for _ in 0..sent {
-        let loan = client.post(&format!("{jobs}/claims"), r#"{"ttl":"1m"}"#).await.expect(201);
-        client.delete(&format!("{jobs}/claims/{}", loan["claim"].as_str().expect("a text"))).await.expect(204);
+        let loan = client
+            .post(&format!("{jobs}/claims"), r#"{"ttl":"1m"}"#)
+            .await
+            .expect(201);
+        client
+            .delete(&format!(
+                "{jobs}/claims/{}",
+                loan["claim"].as_str().expect("a text")
+            ))
+            .await
+            .expect(204);
     }
-    client.call(Method::POST, &format!("{jobs}/messages"), &[], "job").await.expect(201);
+    client
+        .call(Method::POST, &format!("{jobs}/messages"), &[], "job")
+        .await
+        .expect(201);
     member.stop().await;
 }
 
@@ -142,35 +256,76 @@ async fn a_queue_is_emptied_although_its_namespace_is_full() {
 #[tokio::test]
 async fn refused_requests_of_others_do_not_use_up_a_quota() {
     let member = secured(None).await;
-    let quota = Quota { writes_per_second: Some(1), ..Quota::default() };
-    let change = SetQuota { namespace: "alice".into(), quota: Some(quota) };
-    member.handle().namespaces().set_quota(Identity::cluster(), change).await.expect("the cluster may");
+    let quota = Quota {
+        writes_per_second: Some(1),
+        ..Quota::default()
+    };
+    let change = SetQuota {
+        namespace: "alice".into(),
+        quota: Some(quota),
+    };
+    member
+        .handle()
+        .namespaces()
+        .set_quota(Identity::cluster(), change)
+        .await
+        .expect("the cluster may");
     let count = r#"{"value":1}"#;
     for name in ["svc", "reader", "nobody"] {
         let stranger = User::of(&member, name).await;
         for _ in 0..3 {
-            stranger.call(Method::PUT, "/v1/ns/alice/counters/a", count).await.problem(403, "permission-denied");
+            stranger
+                .call(Method::PUT, "/v1/ns/alice/counters/a", count)
+                .await
+                .problem(403, "permission-denied");
         }
     }
-    User::of(&member, "alice").await.call(Method::PUT, "/v1/ns/alice/counters/a", count).await.expect(200);
+    User::of(&member, "alice")
+        .await
+        .call(Method::PUT, "/v1/ns/alice/counters/a", count)
+        .await
+        .expect(200);
     member.stop().await;
 }
 
-/// A token that follows configurations may open sessions, so it has a right to write in the namespace.
+/// A token that follows configurations may open sessions, so it has a right to write in the
+/// namespace.
 #[tokio::test]
 async fn refused_writes_and_waiting_reads_leave_a_quota_to_others() {
     let issuer = Issuer::of("pay");
     let member = secured(issuer.believed()).await;
-    let quota = Quota { writes_per_second: Some(1), waiters: Some(4), ..Quota::default() };
-    let change = SetQuota { namespace: "pay".into(), quota: Some(quota) };
-    member.handle().namespaces().set_quota(Identity::cluster(), change).await.expect("the cluster may");
-    let [follower, owner] = ["config:read", "sync:admin"].map(|scope| User::with(&member, issuer.token(scope, scope)));
+    let quota = Quota {
+        writes_per_second: Some(1),
+        waiters: Some(4),
+        ..Quota::default()
+    };
+    let change = SetQuota {
+        namespace: "pay".into(),
+        quota: Some(quota),
+    };
+    member
+        .handle()
+        .namespaces()
+        .set_quota(Identity::cluster(), change)
+        .await
+        .expect("the cluster may");
+    let [follower, owner] =
+        ["config:read", "sync:admin"].map(|scope| User::with(&member, issuer.token(scope, scope)));
     let count = r#"{"value":1}"#;
     for _ in 0..3 {
-        follower.call(Method::PUT, "/v1/counters/a", count).await.problem(403, "permission-denied");
+        follower
+            .call(Method::PUT, "/v1/counters/a", count)
+            .await
+            .problem(403, "permission-denied");
     }
-    owner.call(Method::PUT, "/v1/counters/a", count).await.expect(200);
+    owner
+        .call(Method::PUT, "/v1/counters/a", count)
+        .await
+        .expect(200);
     let read = owner.call(Method::GET, "/v1/barriers/a?wait=0s", "").await;
-    assert_eq!(read.header("ratelimit-policy"), r#""waiters";q=3;qu="concurrent-requests""#);
+    assert_eq!(
+        read.header("ratelimit-policy"),
+        r#""waiters";q=3;qu="concurrent-requests""#
+    );
     member.stop().await;
 }

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::Method;
-use model::{AuthCommand, Grant, Identity, KeyRange, LeaseId, PutRequest, ROOT, Rejection, Right, RightSet};
+use model::{
+    AuthCommand, Grant, Identity, KeyRange, LeaseId, PutRequest, ROOT, Rejection, Right, RightSet,
+};
 use node::{CampaignRequest, ClaimOutcome, ClaimRequest, Claimable, SessionRequest};
 use recipes::sync::Nominate;
 use tokio::task::yield_now;
@@ -30,17 +32,44 @@ async fn change(member: &Member, command: AuthCommand) {
 /// A member, its user `svc`, and a user `guest` with the same role.
 async fn with_guest() -> (Member, User, User) {
     let member = secured(None).await;
-    let (name, role) = ("guest".to_owned(), "svc".to_owned());
-    let password = member.handle().auth().hash_password(name.clone()).await.expect("a hash");
-    change(&member, AuthCommand::UserAdd { name: name.clone(), password: Some(password) }).await;
-    change(&member, AuthCommand::UserGrantRole { user: name.clone(), role }).await;
-    let (svc, guest) = (User::of(&member, "svc").await, User::of(&member, &name).await);
+    let name = "guest".to_owned();
+    let role = "svc".to_owned();
+    let password = member
+        .handle()
+        .auth()
+        .hash_password(name.clone())
+        .await
+        .expect("a hash");
+    change(
+        &member,
+        AuthCommand::UserAdd {
+            name: name.clone(),
+            password: Some(password),
+        },
+    )
+    .await;
+    change(
+        &member,
+        AuthCommand::UserGrantRole {
+            user: name.clone(),
+            role,
+        },
+    )
+    .await;
+    let svc = User::of(&member, "svc").await;
+    let guest = User::of(&member, &name).await;
     (member, svc, guest)
 }
 
 /// Deletes the user `guest`.
 async fn dismiss(member: &Member) {
-    change(member, AuthCommand::UserDelete { name: "guest".to_owned() }).await;
+    change(
+        member,
+        AuthCommand::UserDelete {
+            name: "guest".to_owned(),
+        },
+    )
+    .await;
 }
 
 /// Ends the logins of `guest`: with the user, or by another password.
@@ -48,15 +77,36 @@ async fn end_logins(member: &Member, deletes: bool) {
     if deletes {
         return dismiss(member).await;
     }
-    let password = member.handle().auth().hash_password("another".to_owned()).await.expect("a hash");
-    change(member, AuthCommand::UserChangePassword { name: "guest".to_owned(), password }).await;
+    let password = member
+        .handle()
+        .auth()
+        .hash_password("another".to_owned())
+        .await
+        .expect("a hash");
+    change(
+        member,
+        AuthCommand::UserChangePassword {
+            name: "guest".to_owned(),
+            password,
+        },
+    )
+    .await;
 }
 
 /// Returns when this many requests wait for a claim.
 async fn until_waiting(member: &Member, count: u64) {
     let deadline = Instant::now() + PATIENCE;
-    while member.handle().metrics().claims_waiting.load(Ordering::Relaxed) != count {
-        assert!(Instant::now() < deadline, "fewer or more than {count} requests wait");
+    while member
+        .handle()
+        .metrics()
+        .claims_waiting
+        .load(Ordering::Relaxed)
+        != count
+    {
+        assert!(
+            Instant::now() < deadline,
+            "fewer or more than {count} requests wait"
+        );
         yield_now().await;
     }
 }
@@ -65,15 +115,26 @@ async fn until_waiting(member: &Member, count: u64) {
 async fn a_deleted_user_gets_no_lock_and_loses_the_place() {
     let (member, svc, guest) = with_guest().await;
     let claims = format!("{LOCK}/claims");
-    let held = svc.call(Method::POST, &claims, r#"{"ttl":"10m"}"#).await.expect(201);
+    let held = svc
+        .call(Method::POST, &claims, r#"{"ttl":"10m"}"#)
+        .await
+        .expect(201);
     let session = async || {
-        let opened = guest.call(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#).await.expect(201);
+        let opened = guest
+            .call(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#)
+            .await
+            .expect(201);
         format!("{claims}/{}", opened["id"].as_str().expect("an id"))
     };
-    let (own, kept) = (session().await, session().await);
+    let own = session().await;
+    let kept = session().await;
     guest.call(Method::PUT, &kept, KEEP).await.expect(202);
     let waits = [
-        (Method::POST, claims.clone(), r#"{"ttl":"10m","wait":"10m"}"#),
+        (
+            Method::POST,
+            claims.clone(),
+            r#"{"ttl":"10m","wait":"10m"}"#,
+        ),
         (Method::PUT, own, r#"{"wait":"10m","keep_place":true}"#),
         (Method::GET, format!("{kept}?wait=10m"), ""),
     ];
@@ -87,10 +148,17 @@ async fn a_deleted_user_gets_no_lock_and_loses_the_place() {
         joined(refused).await.problem(403, "permission-denied");
     }
     let lock = svc.call(Method::GET, LOCK, "").await.expect(200);
-    assert_eq!((&lock["state"], &lock["waiting"]), (&"held".into(), &0.into()), "all places are given back");
+    assert_eq!(
+        (&lock["state"], &lock["waiting"]),
+        (&"held".into(), &0.into()),
+        "all places are given back"
+    );
     let release = format!("{claims}/{}", held["session"].as_str().expect("a session"));
     svc.call(Method::DELETE, &release, "").await.expect(204);
-    assert_eq!(svc.call(Method::GET, LOCK, "").await.expect(200)["state"], "free");
+    assert_eq!(
+        svc.call(Method::GET, LOCK, "").await.expect(200)["state"],
+        "free"
+    );
     member.stop().await;
 }
 
@@ -107,9 +175,11 @@ async fn every_wait_of_a_login_with_an_old_password_is_refused() {
 
 async fn every_wait_is_refused(deletes: bool) {
     let (member, svc, guest) = with_guest().await;
-    for (path, document) in
-        [("/v1/semaphores/s", r#"{"limit":1}"#), ("/v1/barriers/b", ""), ("/v1/latches/l", r#"{"count":1}"#)]
-    {
+    for (path, document) in [
+        ("/v1/semaphores/s", r#"{"limit":1}"#),
+        ("/v1/barriers/b", ""),
+        ("/v1/latches/l", r#"{"count":1}"#),
+    ] {
         let made = svc.call(Method::PUT, path, document).await;
         assert!((200..300).contains(&made.status), "{path}: {made:?}");
     }
@@ -120,20 +190,39 @@ async fn every_wait_is_refused(deletes: bool) {
         ("/v1/elections/e/candidates", ""),
         ("/v1/priority-elections/p/candidates", ""),
     ];
-    let parties =
-        [("/v1/double-barriers/d/parties", r#","parties":2"#), ("/v1/cyclic-barriers/c/parties", r#","parties":2"#)];
+    let parties = [
+        ("/v1/double-barriers/d/parties", r#","parties":2"#),
+        ("/v1/cyclic-barriers/c/parties", r#","parties":2"#),
+    ];
     let mut waiting = Vec::new();
     let mut wait = |method: Method, path: &'static str, document: String| {
         let guest = guest.clone();
-        waiting.push((path, tokio::spawn(async move { guest.call(method, path, &document).await })));
+        waiting.push((
+            path,
+            tokio::spawn(async move { guest.call(method, path, &document).await }),
+        ));
     };
     for (path, rest) in lines {
-        svc.call(Method::POST, path, &format!(r#"{{"ttl":"10m"{rest}}}"#)).await.expect(201);
+        svc.call(Method::POST, path, &format!(r#"{{"ttl":"10m"{rest}}}"#))
+            .await
+            .expect(201);
     }
-    for (path, rest) in lines.into_iter().chain(parties).chain([("/v1/queues/q/claims", "")]) {
-        wait(Method::POST, path, format!(r#"{{"ttl":"10m","wait":"10m"{rest}}}"#));
+    for (path, rest) in lines
+        .into_iter()
+        .chain(parties)
+        .chain([("/v1/queues/q/claims", "")])
+    {
+        wait(
+            Method::POST,
+            path,
+            format!(r#"{{"ttl":"10m","wait":"10m"{rest}}}"#),
+        );
     }
-    for path in ["/v1/barriers/b?wait=10m", "/v1/latches/l?wait=10m", "/v1/kv/%2Fdefault%2Fk?wait=10m"] {
+    for path in [
+        "/v1/barriers/b?wait=10m",
+        "/v1/latches/l?wait=10m",
+        "/v1/kv/%2Fdefault%2Fk?wait=10m",
+    ] {
         wait(Method::GET, path, String::new());
     }
     // The candidate of the priority election waits in another way, and is not counted.
@@ -144,8 +233,17 @@ async fn every_wait_is_refused(deletes: bool) {
         // A later request is refused because its token is no longer valid.
         assert!(matches!(refused.status, 401 | 403), "{path}: {refused:?}");
     }
-    for thing in ["rw-locks/r", "semaphores/s", "locks/a", "elections/e", "priority-elections/p"] {
-        let state = svc.call(Method::GET, &format!("/v1/{thing}"), "").await.expect(200);
+    for thing in [
+        "rw-locks/r",
+        "semaphores/s",
+        "locks/a",
+        "elections/e",
+        "priority-elections/p",
+    ] {
+        let state = svc
+            .call(Method::GET, &format!("/v1/{thing}"), "")
+            .await
+            .expect(200);
         assert_eq!(state["waiting"], 0, "{thing}: {state}");
     }
     member.stop().await;
@@ -179,8 +277,11 @@ async fn streams_end_with_the_login(deletes: bool) {
     end_logins(&member, deletes).await;
     for (path, mut events) in streams {
         let ended = async { while events.next().await.name != "auth-expired" {} };
-        // An idle stream sends a heartbeat every ten seconds, and would only notice the change then.
-        timeout(Duration::from_secs(8), ended).await.unwrap_or_else(|_| panic!("{path} goes on"));
+        // An idle stream sends a heartbeat every ten seconds, and would only notice the change
+        // then.
+        timeout(Duration::from_secs(8), ended)
+            .await
+            .unwrap_or_else(|_| panic!("{path} goes on"));
         assert!(events.is_over().await, "{path}");
     }
     member.stop().await;
@@ -190,34 +291,70 @@ async fn streams_end_with_the_login(deletes: bool) {
 async fn waits_and_streams_outlive_changes_of_other_users() {
     let (member, svc, guest) = with_guest().await;
     let headers = [("authorization", guest.token.as_str())];
-    let mut events = member.client.events(Method::GET, "/v1/events?kind=locks", &headers).await;
+    let mut events = member
+        .client
+        .events(Method::GET, "/v1/events?kind=locks", &headers)
+        .await;
     events.next().await;
     let waiter = guest.clone();
-    let waiting = tokio::spawn(async move { waiter.call(Method::GET, "/v1/kv/%2Fdefault%2Fk?wait=10m", "").await });
-    change(&member, AuthCommand::UserAdd { name: "unrelated".to_owned(), password: None }).await;
-    svc.call(Method::POST, "/v1/locks/l/claims", r#"{"ttl":"10m"}"#).await.expect(201);
+    let waiting = tokio::spawn(async move {
+        waiter
+            .call(Method::GET, "/v1/kv/%2Fdefault%2Fk?wait=10m", "")
+            .await
+    });
+    change(
+        &member,
+        AuthCommand::UserAdd {
+            name: "unrelated".to_owned(),
+            password: None,
+        },
+    )
+    .await;
+    svc.call(Method::POST, "/v1/locks/l/claims", r#"{"ttl":"10m"}"#)
+        .await
+        .expect(201);
     let seen = async { while !events.next().await.data.to_string().contains(r#""l""#) {} };
-    timeout(PATIENCE, seen).await.expect("the event of the lock");
-    svc.call(Method::PUT, "/v1/kv/%2Fdefault%2Fk", r#""v""#).await.expect(201);
+    timeout(PATIENCE, seen)
+        .await
+        .expect("the event of the lock");
+    svc.call(Method::PUT, "/v1/kv/%2Fdefault%2Fk", r#""v""#)
+        .await
+        .expect(201);
     joined(waiting).await.expect(200);
     member.stop().await;
 }
 
 fn guest_of(member: &Member) -> Identity {
-    Identity::of_user("guest".to_owned(), member.handle().auth().current().revision())
+    Identity::of_user(
+        "guest".to_owned(),
+        member.handle().auth().current().revision(),
+    )
 }
 
 /// Attaches a key to a lease, as the cluster.
 async fn attach(member: &Member, key: &'static str, lease: LeaseId) {
-    let put = PutRequest { key: key.into(), lease, ..PutRequest::default() };
-    member.handle().put(Identity::cluster(), put).await.expect("the cluster may");
+    let put = PutRequest {
+        key: key.into(),
+        lease,
+        ..PutRequest::default()
+    };
+    member
+        .handle()
+        .put(Identity::cluster(), put)
+        .await
+        .expect("the cluster may");
 }
 
 /// Grants the leases 1 and 2.
 async fn two_leases(member: &Member, owner: &Identity) -> [LeaseId; 2] {
     let leases = [1, 2].map(LeaseId::new);
     for lease in leases {
-        member.handle().leases().grant(owner.clone(), lease, 600).await.expect("a lease");
+        member
+            .handle()
+            .leases()
+            .grant(owner.clone(), lease, 600)
+            .await
+            .expect("a lease");
     }
     leases
 }
@@ -225,7 +362,8 @@ async fn two_leases(member: &Member, owner: &Identity) -> [LeaseId; 2] {
 #[tokio::test]
 async fn a_stream_neither_renews_nor_ends_a_session_that_its_client_has_lost() {
     let (member, ..) = with_guest().await;
-    let (handle, guest) = (member.handle(), guest_of(&member));
+    let handle = member.handle();
+    let guest = guest_of(&member);
     let [lease, _] = two_leases(&member, &guest).await;
     let grace = handle.sessions().disconnect_grace(guest, lease, 0);
     assert!(grace.renew().await);
@@ -243,11 +381,13 @@ async fn a_stream_neither_renews_nor_ends_a_session_that_its_client_has_lost() {
 #[tokio::test]
 async fn the_streams_of_a_client_without_the_rights_do_not_keep_a_session() {
     let (member, ..) = with_guest().await;
-    let (handle, owner) = (member.handle(), Identity::cluster());
+    let handle = member.handle();
+    let owner = Identity::cluster();
     let [lease, _] = two_leases(&member, &owner).await;
     attach(&member, "/default/locks/l/1", lease).await;
     let open = |client| handle.sessions().disconnect_grace(client, lease, 0);
-    let (own, other) = (open(owner), [(); 20].map(|()| open(guest_of(&member))));
+    let own = open(owner);
+    let other = [(); 20].map(|()| open(guest_of(&member)));
     attach(&member, "/alice/locks/l/1", lease).await;
     drop(own);
     let deadline = Instant::now() + PATIENCE;
@@ -259,18 +399,37 @@ async fn the_streams_of_a_client_without_the_rights_do_not_keep_a_session() {
     member.stop().await;
 }
 
-/// Otherwise, a foreign stream could also start a grace period that ends a later lock in another namespace.
+/// Otherwise, a foreign stream could also start a grace period that ends a later lock in another
+/// namespace.
 #[tokio::test]
 async fn only_the_streams_of_its_owner_count_for_the_grace_of_a_session() {
     let (member, svc, guest) = with_guest().await;
-    let opened = svc.call(Method::POST, "/v1/sessions", r#"{"ttl":"10m","disconnect_grace":0}"#).await.expect(201);
-    let path = format!("/v1/sessions/{}/events", opened["id"].as_str().expect("an id"));
+    let opened = svc
+        .call(
+            Method::POST,
+            "/v1/sessions",
+            r#"{"ttl":"10m","disconnect_grace":0}"#,
+        )
+        .await
+        .expect(201);
+    let path = format!(
+        "/v1/sessions/{}/events",
+        opened["id"].as_str().expect("an id")
+    );
     let follow = async |user: &User| {
-        let mut events = member.client.events(Method::GET, &path, &[("authorization", user.token.as_str())]).await;
+        let mut events = member
+            .client
+            .events(
+                Method::GET,
+                &path,
+                &[("authorization", user.token.as_str())],
+            )
+            .await;
         events.expect("session").await;
         events
     };
-    let (own, mut foreign) = (follow(&svc).await, follow(&guest).await);
+    let own = follow(&svc).await;
+    let mut foreign = follow(&guest).await;
     drop(own);
     foreign.expect("ended").await;
     member.stop().await;
@@ -279,12 +438,39 @@ async fn only_the_streams_of_its_owner_count_for_the_grace_of_a_session() {
 #[tokio::test]
 async fn the_stream_of_a_session_ends_when_its_client_may_only_read() {
     let (member, svc, guest) = with_guest().await;
-    let opened = svc.call(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#).await.expect(201);
-    let path = format!("/v1/sessions/{}/events", opened["id"].as_str().expect("an id"));
-    let mut events = member.client.events(Method::GET, &path, &[("authorization", guest.token.as_str())]).await;
+    let opened = svc
+        .call(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#)
+        .await
+        .expect(201);
+    let path = format!(
+        "/v1/sessions/{}/events",
+        opened["id"].as_str().expect("an id")
+    );
+    let mut events = member
+        .client
+        .events(
+            Method::GET,
+            &path,
+            &[("authorization", guest.token.as_str())],
+        )
+        .await;
     events.expect("session").await;
-    change(&member, AuthCommand::UserGrantRole { user: "guest".to_owned(), role: "reader".to_owned() }).await;
-    change(&member, AuthCommand::UserRevokeRole { user: "guest".to_owned(), role: "svc".to_owned() }).await;
+    change(
+        &member,
+        AuthCommand::UserGrantRole {
+            user: "guest".to_owned(),
+            role: "reader".to_owned(),
+        },
+    )
+    .await;
+    change(
+        &member,
+        AuthCommand::UserRevokeRole {
+            user: "guest".to_owned(),
+            role: "svc".to_owned(),
+        },
+    )
+    .await;
     events.expect("auth-expired").await;
     member.stop().await;
 }
@@ -293,7 +479,11 @@ async fn the_stream_of_a_session_ends_when_its_client_may_only_read() {
 async fn a_deleted_user_takes_no_claim_of_a_foreign_session_with_it() {
     let (member, ..) = with_guest().await;
     let [first, second] = two_leases(&member, &Identity::cluster()).await;
-    for (key, lease) in [("/default/e/1", first), ("/default/e/2", second), ("/alice/locks/l/2", second)] {
+    for (key, lease) in [
+        ("/default/e/1", first),
+        ("/default/e/2", second),
+        ("/alice/locks/l/2", second),
+    ] {
         attach(&member, key, lease).await;
     }
     let request = CampaignRequest {
@@ -304,12 +494,20 @@ async fn a_deleted_user_takes_no_claim_of_a_foreign_session_with_it() {
         wait: PATIENCE,
         keep_place: false,
     };
-    let (handle, guest) = (member.handle(), guest_of(&member));
-    let waiting = tokio::spawn(async move { handle.elections().campaign(guest, request).await.err() });
+    let handle = member.handle();
+    let guest = guest_of(&member);
+    let waiting =
+        tokio::spawn(async move { handle.elections().campaign(guest, request).await.err() });
     until_waiting(&member, 1).await;
     dismiss(&member).await;
-    assert_eq!(joined(waiting).await, Some(Rejection::PermissionDenied.into()));
-    assert_eq!(member.handle().leases().keys(second), ["/alice/locks/l/2", "/default/e/2"]);
+    assert_eq!(
+        joined(waiting).await,
+        Some(Rejection::PermissionDenied.into())
+    );
+    assert_eq!(
+        member.handle().leases().keys(second),
+        ["/alice/locks/l/2", "/default/e/2"]
+    );
     member.stop().await;
 }
 
@@ -318,26 +516,58 @@ async fn a_waiting_claim_outlives_an_expired_token_but_not_a_withdrawn_one() {
     let member = secured(None).await;
     let handle = member.handle();
     let token = |expires_at_ms, is_withdrawn| {
-        let grant = Grant::new(vec![(RightSet::of(&[Right::Read, Right::TakePart]), "/pay/".into())]).unwrap();
+        let grant = Grant::new(vec![(
+            RightSet::of(&[Right::Read, Right::TakePart]),
+            "/pay/".into(),
+        )])
+        .unwrap();
         let grant = grant.until(expires_at_ms, Arc::new(AtomicBool::new(is_withdrawn)));
         Identity::of_subject("issuer#a".to_owned(), Arc::new(grant))
     };
     let valid = token(handle.wall_clock_ms() + 600_000, false);
-    let (lock, election) = ("/pay/locks/l/", "/pay/priority-elections/e/");
+    let lock = "/pay/locks/l/";
+    let election = "/pay/priority-elections/e/";
     let leases = two_leases(&member, &valid).await;
     for lease in leases {
         let claim = ClaimRequest::mutex(lock.into(), SessionRequest::Existing(lease));
-        let claim = ClaimRequest { wait: Duration::ZERO, keep_place: true, ..claim };
+        let claim = ClaimRequest {
+            wait: Duration::ZERO,
+            keep_place: true,
+            ..claim
+        };
         handle.locks().claim(valid.clone(), claim).await.unwrap();
         let session = recipes::Session::Existing(lease);
-        let nominate = Nominate { prefix: election.into(), session, value: "{}\n".into() };
+        let nominate = Nominate {
+            prefix: election.into(),
+            session,
+            value: "{}\n".into(),
+        };
         handle.run(valid.clone(), nominate).await.unwrap();
     }
-    for thing in [Claimable::Mutex { prefix: lock.into() }, Claimable::Ranked { prefix: election.into() }] {
+    for thing in [
+        Claimable::Mutex {
+            prefix: lock.into(),
+        },
+        Claimable::Ranked {
+            prefix: election.into(),
+        },
+    ] {
         for is_withdrawn in [false, true] {
-            let refused = handle.locks().wait(&token(1, is_withdrawn), &thing, leases[1], None, PATIENCE).await.err();
-            assert_eq!(refused, Some(Rejection::InvalidAuthToken.into()), "{thing:?}");
-            let left = handle.locks().claim_of(&valid, &thing, leases[1]).await.unwrap();
+            let refused = handle
+                .locks()
+                .wait(&token(1, is_withdrawn), &thing, leases[1], None, PATIENCE)
+                .await
+                .err();
+            assert_eq!(
+                refused,
+                Some(Rejection::InvalidAuthToken.into()),
+                "{thing:?}"
+            );
+            let left = handle
+                .locks()
+                .claim_of(&valid, &thing, leases[1])
+                .await
+                .unwrap();
             assert_eq!(left.is_none(), is_withdrawn, "{thing:?}");
         }
     }
@@ -346,43 +576,79 @@ async fn a_waiting_claim_outlives_an_expired_token_but_not_a_withdrawn_one() {
 
 /// An access token of a subject that may take part below `/pay/`.
 fn participant(subject: &str, is_withdrawn: Arc<AtomicBool>) -> Identity {
-    let grant = Grant::new(vec![(RightSet::of(&[Right::Read, Right::TakePart]), "/pay/".into())]).expect("a grant");
-    Identity::of_subject(format!("issuer#{subject}"), Arc::new(grant.until(u64::MAX, is_withdrawn)))
+    let grant = Grant::new(vec![(
+        RightSet::of(&[Right::Read, Right::TakePart]),
+        "/pay/".into(),
+    )])
+    .expect("a grant");
+    Identity::of_subject(
+        format!("issuer#{subject}"),
+        Arc::new(grant.until(u64::MAX, is_withdrawn)),
+    )
 }
 
 #[tokio::test]
 async fn a_waiting_request_stops_renewing_its_session_when_its_token_is_withdrawn() {
     let member = secured(None).await;
-    let (handle, is_withdrawn, lease) = (member.handle(), Arc::<AtomicBool>::default(), LeaseId::new(1));
-    let (token, lock) = (participant("a", Arc::clone(&is_withdrawn)), "/pay/locks/l/");
-    handle.leases().grant(token.clone(), lease, 3).await.unwrap();
+    let handle = member.handle();
+    let is_withdrawn = Arc::<AtomicBool>::default();
+    let lease = LeaseId::new(1);
+    let token = participant("a", Arc::clone(&is_withdrawn));
+    let lock = "/pay/locks/l/";
+    handle
+        .leases()
+        .grant(token.clone(), lease, 3)
+        .await
+        .unwrap();
     let claim = ClaimRequest::mutex(lock.into(), SessionRequest::Existing(lease));
     let held = handle.locks().claim(token.clone(), claim).await.unwrap();
     assert!(matches!(held, ClaimOutcome::Held { .. }), "{held:?}");
     let until_free = async {
         is_withdrawn.store(true, Ordering::Relaxed);
         let is_free = |keys: &node::Keys| keys.is_empty().then_some(());
-        handle.wait_until(&Identity::cluster(), KeyRange::prefix(lock.into()), PATIENCE, is_free).await
+        handle
+            .wait_until(
+                &Identity::cluster(),
+                KeyRange::prefix(lock.into()),
+                PATIENCE,
+                is_free,
+            )
+            .await
     };
-    assert_eq!(Box::pin(handle.sessions().while_renewing(&token, lease, until_free)).await, Ok(Some(())));
+    assert_eq!(
+        Box::pin(handle.sessions().while_renewing(&token, lease, until_free)).await,
+        Ok(Some(()))
+    );
     member.stop().await;
 }
 
 #[tokio::test]
 async fn a_waiting_candidate_is_lost_although_another_subject_stands_with_its_session_id() {
     let member = secured(None).await;
-    let (handle, election) = (member.handle(), "/pay/priority-elections/e/");
+    let handle = member.handle();
+    let election = "/pay/priority-elections/e/";
     let [own, other] = ["a", "b"].map(|subject| participant(subject, Arc::default()));
     let [leader, id] = two_leases(&member, &own).await;
-    let nominate =
-        |lease| Nominate { prefix: election.into(), session: recipes::Session::Existing(lease), value: "{}\n".into() };
+    let nominate = |lease| Nominate {
+        prefix: election.into(),
+        session: recipes::Session::Existing(lease),
+        value: "{}\n".into(),
+    };
     handle.run(own.clone(), nominate(leader)).await.unwrap();
     let mut late = pin!(handle.elections().nominate(own, nominate(id), PATIENCE));
     until_written(&handle, election, late.as_mut()).await;
-    handle.leases().revoke(Identity::cluster(), id).await.unwrap();
+    handle
+        .leases()
+        .revoke(Identity::cluster(), id)
+        .await
+        .unwrap();
     handle.leases().grant(other.clone(), id, 600).await.unwrap();
     handle.run(other, nominate(id)).await.unwrap();
-    handle.leases().revoke(Identity::cluster(), leader).await.unwrap();
+    handle
+        .leases()
+        .revoke(Identity::cluster(), leader)
+        .await
+        .unwrap();
     assert_eq!(late.await, Ok(ClaimOutcome::Lost));
     member.stop().await;
 }
@@ -390,19 +656,36 @@ async fn a_waiting_candidate_is_lost_although_another_subject_stands_with_its_se
 #[tokio::test]
 async fn a_deleted_user_does_not_end_a_claim_that_it_only_repeated() {
     let (member, ..) = with_guest().await;
-    let (handle, guest) = (member.handle(), guest_of(&member));
+    let handle = member.handle();
+    let guest = guest_of(&member);
     let svc = Identity::of_user("svc".to_owned(), handle.auth().current().revision());
-    let claim = |lease| ClaimRequest::mutex("/default/locks/l/".into(), SessionRequest::Existing(lease));
+    let claim =
+        |lease| ClaimRequest::mutex("/default/locks/l/".into(), SessionRequest::Existing(lease));
     let mut lease = LeaseId::NONE;
     for _ in 0..2 {
-        lease = handle.leases().grant(svc.clone(), LeaseId::NONE, 600).await.unwrap().1;
-        handle.locks().claim(svc.clone(), claim(lease)).await.unwrap();
+        lease = handle
+            .leases()
+            .grant(svc.clone(), LeaseId::NONE, 600)
+            .await
+            .unwrap()
+            .1;
+        handle
+            .locks()
+            .claim(svc.clone(), claim(lease))
+            .await
+            .unwrap();
     }
-    let repeated = ClaimRequest { wait: PATIENCE, ..claim(lease) };
+    let repeated = ClaimRequest {
+        wait: PATIENCE,
+        ..claim(lease)
+    };
     let waiting = tokio::spawn(async move { handle.locks().claim(guest, repeated).await.err() });
     until_waiting(&member, 1).await;
     dismiss(&member).await;
-    assert_eq!(joined(waiting).await, Some(Rejection::PermissionDenied.into()));
+    assert_eq!(
+        joined(waiting).await,
+        Some(Rejection::PermissionDenied.into())
+    );
     assert_eq!(member.handle().leases().keys(lease).len(), 1);
     member.stop().await;
 }
@@ -410,17 +693,26 @@ async fn a_deleted_user_does_not_end_a_claim_that_it_only_repeated() {
 #[tokio::test]
 async fn a_refused_candidate_does_not_end_a_later_candidacy_with_its_session_id() {
     let member = secured(None).await;
-    let (handle, election, is_withdrawn) =
-        (member.handle(), "/pay/priority-elections/e/", Arc::<AtomicBool>::default());
-    let (own, other) = (participant("a", Arc::clone(&is_withdrawn)), participant("b", Arc::default()));
+    let handle = member.handle();
+    let election = "/pay/priority-elections/e/";
+    let is_withdrawn = Arc::<AtomicBool>::default();
+    let own = participant("a", Arc::clone(&is_withdrawn));
+    let other = participant("b", Arc::default());
     let [leader, id] = two_leases(&member, &own).await;
-    let nominate =
-        |lease| Nominate { prefix: election.into(), session: recipes::Session::Existing(lease), value: "{}\n".into() };
+    let nominate = |lease| Nominate {
+        prefix: election.into(),
+        session: recipes::Session::Existing(lease),
+        value: "{}\n".into(),
+    };
     handle.run(own.clone(), nominate(leader)).await.unwrap();
     let mut late = pin!(handle.elections().nominate(own, nominate(id), PATIENCE));
     until_written(&handle, election, late.as_mut()).await;
     is_withdrawn.store(true, Ordering::Relaxed);
-    handle.leases().revoke(Identity::cluster(), id).await.unwrap();
+    handle
+        .leases()
+        .revoke(Identity::cluster(), id)
+        .await
+        .unwrap();
     handle.leases().grant(other.clone(), id, 600).await.unwrap();
     handle.run(other, nominate(id)).await.unwrap();
     assert_eq!(late.await, Err(Rejection::InvalidAuthToken.into()));

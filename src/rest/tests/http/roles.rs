@@ -1,4 +1,5 @@
-//! Permissions of users: a role with the permissions that a refusal lists is sufficient for the request.
+//! Permissions of users: a role with the permissions that a refusal lists is sufficient for the
+//! request.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -16,15 +17,35 @@ const REQUESTS: &[(Method, &str, &str, u16)] = &[
     (Method::PUT, "/semaphores/a", r#"{"limit":2}"#, 201),
     (Method::GET, "/semaphores/a", "", 404),
     (Method::GET, "/lock-sets", "", 200),
-    (Method::POST, "/elections/a/candidates", r#"{"ttl":"1m"}"#, 201),
+    (
+        Method::POST,
+        "/elections/a/candidates",
+        r#"{"ttl":"1m"}"#,
+        201,
+    ),
     (Method::GET, "/elections", "", 200),
-    (Method::POST, "/priority-elections/a/candidates", r#"{"ttl":"1m"}"#, 201),
+    (
+        Method::POST,
+        "/priority-elections/a/candidates",
+        r#"{"ttl":"1m"}"#,
+        201,
+    ),
     (Method::PUT, "/barriers/a", "", 201),
     (Method::PUT, "/latches/a", r#"{"count":1}"#, 201),
     (Method::PUT, "/counters/a", r#"{"value":1}"#, 200),
-    (Method::POST, "/double-barriers/a/parties", r#"{"ttl":"1m","parties":1}"#, 200),
+    (
+        Method::POST,
+        "/double-barriers/a/parties",
+        r#"{"ttl":"1m","parties":1}"#,
+        200,
+    ),
     (Method::GET, "/double-barriers/a", "", 200),
-    (Method::POST, "/cyclic-barriers/a/parties", r#"{"ttl":"1m","parties":1}"#, 200),
+    (
+        Method::POST,
+        "/cyclic-barriers/a/parties",
+        r#"{"ttl":"1m","parties":1}"#,
+        200,
+    ),
     (Method::POST, "/groups/a/members", r#"{"ttl":"1m"}"#, 201),
     (Method::GET, "/groups", "", 200),
     (Method::POST, "/queues/a/claims", r#"{"ttl":"1m"}"#, 204),
@@ -37,16 +58,35 @@ const REQUESTS: &[(Method, &str, &str, u16)] = &[
 ];
 
 async fn call(client: Client, token: &str, method: Method, path: &str, document: &str) -> Answer {
-    let headers = [("authorization", token), ("content-type", "application/json")];
-    client.ask(method, path, &headers, document.to_owned()).await
+    let headers = [
+        ("authorization", token),
+        ("content-type", "application/json"),
+    ];
+    client
+        .ask(method, path, &headers, document.to_owned())
+        .await
 }
 
 async fn change(client: Client, token: &str, path: &str, document: Value) -> Value {
-    call(client, token, Method::POST, &format!("/v3/auth/{path}"), &document.to_string()).await.expect(200)
+    call(
+        client,
+        token,
+        Method::POST,
+        &format!("/v3/auth/{path}"),
+        &document.to_string(),
+    )
+    .await
+    .expect(200)
 }
 
 async fn log_in(client: Client, name: &str) -> String {
-    let answer = change(client, "", "authenticate", json!({"name": name, "password": "secret"})).await;
+    let answer = change(
+        client,
+        "",
+        "authenticate",
+        json!({"name": name, "password": "secret"}),
+    )
+    .await;
     answer["token"].as_str().expect("a token").to_owned()
 }
 
@@ -55,11 +95,23 @@ async fn a_refusal_names_all_that_a_role_has_to_grant() {
     let member = Member::start().await;
     let client = member.client;
     for (name, role) in [("root", "root"), ("alice", "worker")] {
-        change(client, "", "user/add", json!({"name": name, "password": "secret"})).await;
+        change(
+            client,
+            "",
+            "user/add",
+            json!({"name": name, "password": "secret"}),
+        )
+        .await;
         if name != role {
             change(client, "", "role/add", json!({"name": role})).await;
         }
-        change(client, "", "user/grant", json!({"user": name, "role": role})).await;
+        change(
+            client,
+            "",
+            "user/grant",
+            json!({"user": name, "role": role}),
+        )
+        .await;
     }
     change(client, "", "enable", json!({})).await;
     let mut wrong = Vec::new();
@@ -68,34 +120,81 @@ async fn a_refusal_names_all_that_a_role_has_to_grant() {
         let path = format!("/v1/ns/n{number}{path}");
         let token = log_in(client, "alice").await;
         let refused = call(client, &token, method.clone(), &path, document).await;
-        let detail = refused.json()["detail"].as_str().expect("a text").to_owned();
-        let access = if detail.contains("readwrite") { "READWRITE" } else { "READ" };
+        let detail = refused.json()["detail"]
+            .as_str()
+            .expect("a text")
+            .to_owned();
+        let access = if detail.contains("readwrite") {
+            "READWRITE"
+        } else {
+            "READ"
+        };
         let root = log_in(client, "root").await;
         for prefix in detail.split('"').skip(1).step_by(2) {
             let mut end = prefix.as_bytes().to_vec();
             *end.last_mut().expect("a prefix") += 1;
             let perm = json!({"permType": access, "key": STANDARD.encode(prefix), "range_end": STANDARD.encode(end)});
-            change(client, &root, "role/grant", json!({"name": "worker", "perm": perm})).await;
+            change(
+                client,
+                &root,
+                "role/grant",
+                json!({"name": "worker", "perm": perm}),
+            )
+            .await;
         }
         let token = log_in(client, "alice").await;
         let allowed = call(client, &token, method.clone(), &path, document).await;
         if (refused.status, allowed.status) != (403, *status) {
-            wrong.push(format!("{method} {path}: {} {detail}, then {allowed:?}", refused.status));
+            wrong.push(format!(
+                "{method} {path}: {} {detail}, then {allowed:?}",
+                refused.status
+            ));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 
-    // A request to release a lock writes a note to the holder's session. The holder can continue with that session.
-    let (root, alice) = (log_in(client, "root").await, log_in(client, "alice").await);
+    // A request to release a lock writes a note to the holder's session. The holder can continue
+    // with that session.
+    let root = log_in(client, "root").await;
+    let alice = log_in(client, "alice").await;
     let locks = "/v1/ns/n0/locks";
-    let claim = call(client, &alice, Method::POST, &format!("{locks}/ab/claims"), r#"{"ttl":"1m"}"#).await.expect(201);
+    let claim = call(
+        client,
+        &alice,
+        Method::POST,
+        &format!("{locks}/ab/claims"),
+        r#"{"ttl":"1m"}"#,
+    )
+    .await
+    .expect(201);
     let session = claim["session"].as_str().expect("a session");
     // With the holder's signed token, a reader could act as the holder.
-    let read = call(client, &root, Method::GET, &format!("{locks}/ab/claims/{session}"), "").await.expect(200);
-    assert_eq!((read["token"] == claim["token"], read.get("token_jws")), (true, None));
+    let read = call(
+        client,
+        &root,
+        Method::GET,
+        &format!("{locks}/ab/claims/{session}"),
+        "",
+    )
+    .await
+    .expect(200);
+    assert_eq!(
+        (read["token"] == claim["token"], read.get("token_jws")),
+        (true, None)
+    );
     assert!(claim["token_jws"].is_string());
     let request = format!("{locks}/ab/claims/{session}/revocation-requests");
-    call(client, &root, Method::POST, &request, "{}").await.expect(202);
-    call(client, &alice, Method::PUT, &format!("{locks}/ac/claims/{session}"), "").await.expect(201);
+    call(client, &root, Method::POST, &request, "{}")
+        .await
+        .expect(202);
+    call(
+        client,
+        &alice,
+        Method::PUT,
+        &format!("{locks}/ac/claims/{session}"),
+        "",
+    )
+    .await
+    .expect(201);
     member.stop().await;
 }

@@ -13,9 +13,17 @@ const TIMER: &str = "/v1/kv/%2F_timers%2Fdefault%2Fschedules%2Ftick";
 async fn let_time_come(client: Client) {
     let mut record = client.get(RECORD).await.json();
     record["next_at_ms"] = 60_000.into();
-    client.call(Method::PUT, RECORD, &[], record.to_string()).await.expect(200);
     client
-        .call(Method::PUT, TIMER, &[], json!({"until_ms": 60_000, "queue": record["queue"]}).to_string())
+        .call(Method::PUT, RECORD, &[], record.to_string())
+        .await
+        .expect(200);
+    client
+        .call(
+            Method::PUT,
+            TIMER,
+            &[],
+            json!({"until_ms": 60_000, "queue": record["queue"]}).to_string(),
+        )
         .await
         .expect(200);
 }
@@ -36,28 +44,66 @@ async fn until(client: Client, is_so: impl Fn(&Value) -> bool) -> Value {
 async fn a_worker_gets_a_message_when_the_schedule_is_due() {
     let member = Member::start().await;
     let client = member.client;
-    let set = client.put(TICK, r#"{"cron":"0 0 1 1 *"}"#).await.expect(201);
-    assert_eq!((&set["name"], &set["time_zone"], &set["queue"]), (&"tick".into(), &"UTC".into(), &"tick".into()));
-    assert_eq!((&set["last_at"], &set["skipped"], &set["paused"]), (&Value::Null, &0.into(), &false.into()));
-    assert!(set["next_at"].as_str().expect("a time").ends_with("-01-01T00:00:00.000Z"), "{set}");
-    assert_eq!(client.put(TICK, r#"{"cron":"0 0 1 1 *"}"#).await.expect(200), set, "every replica may send it");
+    let set = client
+        .put(TICK, r#"{"cron":"0 0 1 1 *"}"#)
+        .await
+        .expect(201);
+    assert_eq!(
+        (&set["name"], &set["time_zone"], &set["queue"]),
+        (&"tick".into(), &"UTC".into(), &"tick".into())
+    );
+    assert_eq!(
+        (&set["last_at"], &set["skipped"], &set["paused"]),
+        (&Value::Null, &0.into(), &false.into())
+    );
+    assert!(
+        set["next_at"]
+            .as_str()
+            .expect("a time")
+            .ends_with("-01-01T00:00:00.000Z"),
+        "{set}"
+    );
+    assert_eq!(
+        client
+            .put(TICK, r#"{"cron":"0 0 1 1 *"}"#)
+            .await
+            .expect(200),
+        set,
+        "every replica may send it"
+    );
     let mut listed = client.get("/v1/schedules").await.expect(200);
     assert_eq!(listed["items"].take(), json!([set]));
 
     let claims = "/v1/queues/tick/claims";
-    let waiting = tokio::spawn(async move { client.post(claims, r#"{"ttl":"30s","wait":"1m"}"#).await });
+    let waiting =
+        tokio::spawn(async move { client.post(claims, r#"{"ttl":"30s","wait":"1m"}"#).await });
     let_time_come(client).await;
     let loan = joined(waiting).await.expect(201);
-    assert_eq!((&loan["value"], &loan["attempt"]), (&"1970-01-01T00:01:00.000Z".into(), &1.into()));
+    assert_eq!(
+        (&loan["value"], &loan["attempt"]),
+        (&"1970-01-01T00:01:00.000Z".into(), &1.into())
+    );
     let state = until(client, |state| state["last_at"] == loan["value"]).await;
-    assert_eq!(state["next_at"], set["next_at"], "missed due times are skipped");
+    assert_eq!(
+        state["next_at"], set["next_at"],
+        "missed due times are skipped"
+    );
 
     let_time_come(client).await;
     until(client, |state| state["skipped"] == 1).await;
     client.post(claims, r#"{"ttl":"30s"}"#).await.expect(204);
-    client.delete(&format!("{claims}/{}", loan["claim"].as_str().expect("a text"))).await.expect(204);
+    client
+        .delete(&format!(
+            "{claims}/{}",
+            loan["claim"].as_str().expect("a text")
+        ))
+        .await
+        .expect(204);
     let_time_come(client).await;
-    client.post(claims, r#"{"ttl":"30s","wait":"1m"}"#).await.expect(201);
+    client
+        .post(claims, r#"{"ttl":"30s","wait":"1m"}"#)
+        .await
+        .expect(201);
     member.stop().await;
 }
 
@@ -67,12 +113,35 @@ async fn a_paused_schedule_waits_until_it_is_resumed() {
     let client = member.client;
     let berlin = r#"{"cron":"0 3 1 1 *","time_zone":"Europe/Berlin","queue":"jobs"}"#;
     let set = client.put(TICK, berlin).await.expect(201);
-    assert!(set["next_at"].as_str().expect("a time").ends_with("-01-01T02:00:00.000Z"), "{set}");
-    let paused =
-        client.put(TICK, r#"{"cron":"0 3 1 1 *","time_zone":"Europe/Berlin","paused":true}"#).await.expect(200);
-    assert_eq!((&paused["paused"], &paused["next_at"]), (&true.into(), &Value::Null));
-    assert_eq!(client.put(TICK, berlin).await.expect(200)["paused"], true, "a replica that starts ends no pause");
-    let resumed = client.put(TICK, r#"{"cron":"0 3 1 1 *","time_zone":"Europe/Berlin","paused":false}"#).await;
+    assert!(
+        set["next_at"]
+            .as_str()
+            .expect("a time")
+            .ends_with("-01-01T02:00:00.000Z"),
+        "{set}"
+    );
+    let paused = client
+        .put(
+            TICK,
+            r#"{"cron":"0 3 1 1 *","time_zone":"Europe/Berlin","paused":true}"#,
+        )
+        .await
+        .expect(200);
+    assert_eq!(
+        (&paused["paused"], &paused["next_at"]),
+        (&true.into(), &Value::Null)
+    );
+    assert_eq!(
+        client.put(TICK, berlin).await.expect(200)["paused"],
+        true,
+        "a replica that starts ends no pause"
+    );
+    let resumed = client
+        .put(
+            TICK,
+            r#"{"cron":"0 3 1 1 *","time_zone":"Europe/Berlin","paused":false}"#,
+        )
+        .await;
     assert_eq!(resumed.expect(200)["next_at"], set["next_at"]);
     client.delete(TICK).await.expect(204);
     client.delete(TICK).await.expect(204);
@@ -91,8 +160,15 @@ async fn an_invalid_time_is_refused_by_name() {
         (r#"{"cron":"0 3 * * *","time_zone":"Berlin"}"#, "IANA"),
         (r#"{"cron":"0 3 * * *","queue":""}"#, "a name"),
     ] {
-        let refused = member.client.put(TICK, document).await.problem(400, "invalid-request");
-        assert!(refused["detail"].as_str().expect("a text").contains(named), "{refused}");
+        let refused = member
+            .client
+            .put(TICK, document)
+            .await
+            .problem(400, "invalid-request");
+        assert!(
+            refused["detail"].as_str().expect("a text").contains(named),
+            "{refused}"
+        );
     }
     member.stop().await;
 }

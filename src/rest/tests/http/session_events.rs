@@ -10,7 +10,9 @@ use tokio::time::{Instant, sleep};
 use crate::support::{Client, Events, KEEP, Member, PATIENCE, seconds};
 
 async fn follow(client: Client, session: &str) -> Events {
-    client.events(Method::GET, &format!("/v1/sessions/{session}/events"), &[]).await
+    client
+        .events(Method::GET, &format!("/v1/sessions/{session}/events"), &[])
+        .await
 }
 
 async fn open(client: Client, document: &str) -> String {
@@ -30,18 +32,30 @@ async fn until_gone(client: Client, session: &str) {
 #[tokio::test]
 async fn many_known_claims_count_for_the_user() {
     let member = Member::start().await;
-    let (client, session) = (member.client, member.client.session().await);
-    let all =
-        member.handle().reserve_followed(&Identity::default(), b"default", 1 << 30).expect("the first reservation");
+    let client = member.client;
+    let session = member.client.session().await;
+    let all = member
+        .handle()
+        .reserve_followed(&Identity::default(), b"default", 1 << 30)
+        .expect("the first reservation");
     let mut events = follow(client, &session).await;
     events.expect("session").await;
     // The last claim exceeds the memory that needs no reservation.
     for lock in 0..16 {
-        client.put(&format!("/v1/locks/{lock}/claims/{session}"), "").await.expect(201);
+        client
+            .put(&format!("/v1/locks/{lock}/claims/{session}"), "")
+            .await
+            .expect(201);
         events.expect("granted").await;
     }
     assert!(events.is_over().await);
-    assert_eq!(client.get(&format!("/v1/sessions/{session}/events")).await.status, 429);
+    assert_eq!(
+        client
+            .get(&format!("/v1/sessions/{session}/events"))
+            .await
+            .status,
+        429
+    );
     drop(all);
     follow(client, &session).await.expect("session").await;
     member.stop().await;
@@ -50,17 +64,37 @@ async fn many_known_claims_count_for_the_user() {
 #[tokio::test]
 async fn a_session_shows_as_many_claims_as_a_user_can_attach() {
     let member = Member::start().await;
-    let (client, session) = (member.client, open(member.client, r#"{"ttl":"600s"}"#).await);
+    let client = member.client;
+    let session = open(member.client, r#"{"ttl":"600s"}"#).await;
     let lease = model::LeaseId::new(i64::from_str_radix(&session, 16).expect("an id"));
     for part in 0..50 {
         let key = |number| format!("/default/locks/{part}.{number}/{session}").into();
-        let put = |number| model::Op::Put(PutRequest { key: key(number), lease, ..PutRequest::default() });
-        let txn = model::TxnRequest { success: (0..100).map(put).collect(), ..model::TxnRequest::default() };
-        member.handle().txn(Identity::default(), txn).await.expect("claims");
+        let put = |number| {
+            model::Op::Put(PutRequest {
+                key: key(number),
+                lease,
+                ..PutRequest::default()
+            })
+        };
+        let txn = model::TxnRequest {
+            success: (0..100).map(put).collect(),
+            ..model::TxnRequest::default()
+        };
+        member
+            .handle()
+            .txn(Identity::default(), txn)
+            .await
+            .expect("claims");
     }
-    let shown = client.get(&format!("/v1/sessions/{session}")).await.expect(200);
+    let shown = client
+        .get(&format!("/v1/sessions/{session}"))
+        .await
+        .expect(200);
     let followed = follow(client, &session).await.expect("session").await.data;
-    assert_eq!([shown, followed].map(|state| state["claims"].as_array().map(Vec::len)), [Some(5000); 2]);
+    assert_eq!(
+        [shown, followed].map(|state| state["claims"].as_array().map(Vec::len)),
+        [Some(5000); 2]
+    );
     member.stop().await;
 }
 
@@ -68,35 +102,98 @@ async fn a_session_shows_as_many_claims_as_a_user_can_attach() {
 async fn a_claim_in_an_overlong_queue_is_unknown_and_the_stream_follows_the_others() {
     let member = Member::start().await;
     let client = member.client;
-    let (session, holder) = (open(client, r#"{"ttl":"600s"}"#).await, open(client, r#"{"ttl":"600s"}"#).await);
-    let held = client.put(&format!("/v1/locks/long/claims/{holder}"), "").await.expect(201);
+    let session = open(client, r#"{"ttl":"600s"}"#).await;
+    let holder = open(client, r#"{"ttl":"600s"}"#).await;
+    let held = client
+        .put(&format!("/v1/locks/long/claims/{holder}"), "")
+        .await
+        .expect(201);
     let second = open(client, r#"{"ttl":"600s"}"#).await;
-    client.put(&format!("/v1/locks/long/claims/{second}"), KEEP).await.expect(202);
-    client.put(&format!("/v1/locks/long/claims/{session}"), KEEP).await.expect(202);
+    client
+        .put(&format!("/v1/locks/long/claims/{second}"), KEEP)
+        .await
+        .expect(202);
+    client
+        .put(&format!("/v1/locks/long/claims/{session}"), KEEP)
+        .await
+        .expect(202);
     let mut events = follow(client, &session).await;
     events.expect("session").await;
     // Each KiB of a key in the queue counts as another key.
     let handle = member.handle();
     for number in 0..200 {
-        let (key, value) = (format!("/default/locks/long/x{number}").into(), vec![0; 1_400_000].into());
-        handle.put(Identity::default(), PutRequest { key, value, ..PutRequest::default() }).await.expect("a put");
+        let key = format!("/default/locks/long/x{number}").into();
+        let value = vec![0; 1_400_000].into();
+        handle
+            .put(
+                Identity::default(),
+                PutRequest {
+                    key,
+                    value,
+                    ..PutRequest::default()
+                },
+            )
+            .await
+            .expect("a put");
     }
     let unknown = json!({"resource": "/v1/locks/long", "state": "unknown"});
     assert_eq!(events.expect("unknown").await.data, unknown);
-    assert_eq!(client.get(&format!("/v1/sessions/{session}")).await.expect(200)["claims"], json!([unknown]));
+    assert_eq!(
+        client
+            .get(&format!("/v1/sessions/{session}"))
+            .await
+            .expect(200)["claims"],
+        json!([unknown])
+    );
     let mut of_holder = follow(client, &holder).await;
-    assert_eq!(of_holder.expect("session").await.data["claims"], json!([unknown]));
+    assert_eq!(
+        of_holder.expect("session").await.data["claims"],
+        json!([unknown])
+    );
     let range = KeyRange::Single(format!("/default/locks/long/{holder}").into());
-    handle.delete(Identity::default(), DeleteRequest { range, prev_kv: false }).await.expect("a delete");
+    handle
+        .delete(
+            Identity::default(),
+            DeleteRequest {
+                range,
+                prev_kv: false,
+            },
+        )
+        .await
+        .expect("a delete");
     assert_eq!(of_holder.expect("lost").await.data["token"], held["token"]);
-    client.put(&format!("/v1/locks/short/claims/{session}"), "").await.expect(201);
-    assert_eq!(events.expect("granted").await.data["resource"], "/v1/locks/short");
+    client
+        .put(&format!("/v1/locks/short/claims/{session}"), "")
+        .await
+        .expect(201);
+    assert_eq!(
+        events.expect("granted").await.data["resource"],
+        "/v1/locks/short"
+    );
 
     let range = KeyRange::prefix("/default/locks/long/x".into());
-    handle.delete(Identity::default(), DeleteRequest { range, prev_kv: false }).await.expect("a delete");
-    assert_eq!(events.expect("queued").await.data["resource"], "/v1/locks/long");
-    client.delete(&format!("/v1/locks/long/claims/{second}")).await.expect(204);
-    assert_eq!(events.expect("granted").await.data["resource"], "/v1/locks/long");
+    handle
+        .delete(
+            Identity::default(),
+            DeleteRequest {
+                range,
+                prev_kv: false,
+            },
+        )
+        .await
+        .expect("a delete");
+    assert_eq!(
+        events.expect("queued").await.data["resource"],
+        "/v1/locks/long"
+    );
+    client
+        .delete(&format!("/v1/locks/long/claims/{second}"))
+        .await
+        .expect(204);
+    assert_eq!(
+        events.expect("granted").await.data["resource"],
+        "/v1/locks/long"
+    );
     member.stop().await;
 }
 
@@ -104,49 +201,113 @@ async fn a_claim_in_an_overlong_queue_is_unknown_and_the_stream_follows_the_othe
 async fn a_session_stream_has_all_its_claims() {
     let member = Member::start().await;
     let client = member.client;
-    let (mine, other) = (open(client, r#"{"ttl":"60s"}"#).await, client.session().await);
-    let first = client.put(&format!("/v1/locks/first/claims/{mine}"), "").await.expect(201);
+    let mine = open(client, r#"{"ttl":"60s"}"#).await;
+    let other = client.session().await;
+    let first = client
+        .put(&format!("/v1/locks/first/claims/{mine}"), "")
+        .await
+        .expect(201);
     let mut events = follow(client, &mine).await;
     let session = events.expect("session").await.data;
     let known = json!([{"resource": "/v1/locks/first", "state": "held", "token": first["token"]}]);
-    assert_eq!((&session["id"], &session["claims"]), (&mine.as_str().into(), &known));
+    assert_eq!(
+        (&session["id"], &session["claims"]),
+        (&mine.as_str().into(), &known)
+    );
 
-    client.put(&format!("/v1/locks/orders/claims/{other}"), "").await.expect(201);
-    client.put(&format!("/v1/locks/orders/claims/{mine}"), KEEP).await.expect(202);
+    client
+        .put(&format!("/v1/locks/orders/claims/{other}"), "")
+        .await
+        .expect(201);
+    client
+        .put(&format!("/v1/locks/orders/claims/{mine}"), KEEP)
+        .await
+        .expect(202);
     let told = events.expect("queued").await.data;
-    assert_eq!(told, json!({"resource": "/v1/locks/orders", "state": "queued"}));
-    client.delete(&format!("/v1/locks/orders/claims/{other}")).await.expect(204);
+    assert_eq!(
+        told,
+        json!({"resource": "/v1/locks/orders", "state": "queued"})
+    );
+    client
+        .delete(&format!("/v1/locks/orders/claims/{other}"))
+        .await
+        .expect(204);
     let granted = events.expect("granted").await.data;
     let holder = client.get("/v1/locks/orders").await.expect(200)["holder"].clone();
-    assert_eq!((&granted["resource"], &granted["token"]), (&"/v1/locks/orders".into(), &holder["token"]));
+    assert_eq!(
+        (&granted["resource"], &granted["token"]),
+        (&"/v1/locks/orders".into(), &holder["token"])
+    );
 
     let claim = format!("/v1/locks/orders/claims/{mine}");
-    client.post(&format!("{claim}/revocation-requests"), r#"{"reason":"please"}"#).await.expect(202);
+    client
+        .post(
+            &format!("{claim}/revocation-requests"),
+            r#"{"reason":"please"}"#,
+        )
+        .await
+        .expect(202);
     let asked = events.expect("revoke-requested").await.data;
-    assert_eq!((&asked["resource"], &asked["reason"]), (&"/v1/locks/orders".into(), &"please".into()));
-    client.delete(&format!("{claim}?force=true")).await.expect(204);
+    assert_eq!(
+        (&asked["resource"], &asked["reason"]),
+        (&"/v1/locks/orders".into(), &"please".into())
+    );
+    client
+        .delete(&format!("{claim}?force=true"))
+        .await
+        .expect(204);
     let lost = events.expect("lost").await.data;
-    assert_eq!((&lost["resource"], &lost["reason"]), (&"/v1/locks/orders".into(), &"broken".into()));
+    assert_eq!(
+        (&lost["resource"], &lost["reason"]),
+        (&"/v1/locks/orders".into(), &"broken".into())
+    );
 
     let set = format!("/v1/lock-sets/both/claims/{mine}");
     client.put(&set, r#"{"locks":["a","b"]}"#).await.expect(201);
-    assert_eq!(events.expect("granted").await.data["resource"], "/v1/lock-sets/both", "once, not for each lock");
+    assert_eq!(
+        events.expect("granted").await.data["resource"],
+        "/v1/lock-sets/both",
+        "once, not for each lock"
+    );
     client.delete(&set).await.expect(204);
     assert_eq!(events.expect("lost").await.data["reason"], "released");
 
     for election in ["elections", "priority-elections"] {
         let resource = format!("/v1/{election}/shards");
-        client.put(&format!("{resource}/candidates/{other}"), "").await.expect(201);
-        client.put(&format!("{resource}/candidates/{mine}"), "").await.expect(202);
+        client
+            .put(&format!("{resource}/candidates/{other}"), "")
+            .await
+            .expect(201);
+        client
+            .put(&format!("{resource}/candidates/{mine}"), "")
+            .await
+            .expect(202);
         assert_eq!(events.expect("queued").await.data["resource"], resource);
-        client.delete(&format!("{resource}/candidates/{other}")).await.expect(204);
+        client
+            .delete(&format!("{resource}/candidates/{other}"))
+            .await
+            .expect(204);
         let leads = events.expect("granted").await.data;
-        assert_eq!(leads["token"], client.get(&resource).await.expect(200)["leader"]["token"], "{resource}");
+        assert_eq!(
+            leads["token"],
+            client.get(&resource).await.expect(200)["leader"]["token"],
+            "{resource}"
+        );
     }
 
-    let shown = client.get(&format!("/v1/sessions/{mine}")).await.expect(200);
-    assert_eq!(shown["claims"].as_array().expect("a list").len(), 3, "{shown}");
-    client.delete(&format!("/v1/sessions/{mine}")).await.expect(204);
+    let shown = client
+        .get(&format!("/v1/sessions/{mine}"))
+        .await
+        .expect(200);
+    assert_eq!(
+        shown["claims"].as_array().expect("a list").len(),
+        3,
+        "{shown}"
+    );
+    client
+        .delete(&format!("/v1/sessions/{mine}"))
+        .await
+        .expect(204);
     for _ in 0..3 {
         assert_eq!(events.expect("lost").await.data["reason"], "session-ended");
     }
@@ -155,36 +316,83 @@ async fn a_session_stream_has_all_its_claims() {
     member.stop().await;
 }
 
-/// Keys do not show the kind of a resource there. Without the event, a waiting client would not notice that it holds.
+/// Keys do not show the kind of a resource there. Without the event, a waiting client would not
+/// notice that it holds.
 #[tokio::test]
 async fn a_session_stream_has_the_claims_of_the_namespace_of_etcds_prefixes() {
     let member = Member::start().await;
     let client = member.client;
-    let open = async || client.post("/v1/ns/-/sessions", r#"{"ttl":"60s"}"#).await.expect(201)["id"].clone();
-    let (mine, other) = (open().await, open().await);
+    let open = async || {
+        client
+            .post("/v1/ns/-/sessions", r#"{"ttl":"60s"}"#)
+            .await
+            .expect(201)["id"]
+            .clone()
+    };
+    let mine = open().await;
+    let other = open().await;
     let [mine, other] = [&mine, &other].map(|id| id.as_str().expect("a text"));
-    let mut events = client.events(Method::GET, &format!("/v1/ns/-/sessions/{mine}/events"), &[]).await;
+    let mut events = client
+        .events(
+            Method::GET,
+            &format!("/v1/ns/-/sessions/{mine}/events"),
+            &[],
+        )
+        .await;
     events.expect("session").await;
     for (resource, kind, body) in [
         ("locks/%2Fmy%2Fapp", "claims", KEEP),
-        ("rw-locks/%2Fmy%2Ffile", "claims", r#"{"mode":"exclusive","keep_place":true}"#),
+        (
+            "rw-locks/%2Fmy%2Ffile",
+            "claims",
+            r#"{"mode":"exclusive","keep_place":true}"#,
+        ),
         ("elections/%2Fmy%2Fleader", "candidates", ""),
     ] {
         let path = format!("/v1/ns/-/{resource}");
-        client.put(&format!("{path}/{kind}/{other}"), body).await.expect(201);
-        client.put(&format!("{path}/{kind}/{mine}"), body).await.expect(202);
-        assert_eq!(events.expect("queued").await.data["resource"], path.as_str());
-        client.delete(&format!("{path}/{kind}/{other}")).await.expect(204);
-        assert_eq!(events.expect("granted").await.data["resource"], path.as_str());
+        client
+            .put(&format!("{path}/{kind}/{other}"), body)
+            .await
+            .expect(201);
+        client
+            .put(&format!("{path}/{kind}/{mine}"), body)
+            .await
+            .expect(202);
+        assert_eq!(
+            events.expect("queued").await.data["resource"],
+            path.as_str()
+        );
+        client
+            .delete(&format!("{path}/{kind}/{other}"))
+            .await
+            .expect(204);
+        assert_eq!(
+            events.expect("granted").await.data["resource"],
+            path.as_str()
+        );
     }
-    let shown = client.get(&format!("/v1/ns/-/sessions/{mine}")).await.expect(200);
-    assert_eq!(shown["claims"].as_array().expect("a list").len(), 3, "{shown}");
+    let shown = client
+        .get(&format!("/v1/ns/-/sessions/{mine}"))
+        .await
+        .expect(200);
+    assert_eq!(
+        shown["claims"].as_array().expect("a list").len(),
+        3,
+        "{shown}"
+    );
     member.stop().await;
 }
 
 async fn delete_key(member: &Member, key: String) {
-    let delete = DeleteRequest { range: KeyRange::Single(key.into()), prev_kv: false };
-    member.handle().delete(Identity::cluster(), delete).await.expect("a deletion");
+    let delete = DeleteRequest {
+        range: KeyRange::Single(key.into()),
+        prev_kv: false,
+    };
+    member
+        .handle()
+        .delete(Identity::cluster(), delete)
+        .await
+        .expect("a deletion");
 }
 
 /// Without the event, the holder would continue while the next client holds the lock.
@@ -193,28 +401,51 @@ async fn a_lock_set_is_lost_once_with_any_of_its_locks() {
     let member = Member::start().await;
     let client = member.client;
     for (base, folder) in [("/v1", "/default/locks/"), ("/v1/ns/-", "")] {
-        let open =
-            async || client.post(&format!("{base}/sessions"), r#"{"ttl":"60s"}"#).await.expect(201)["id"].clone();
-        let (mine, other) = (open().await, open().await);
+        let open = async || {
+            client
+                .post(&format!("{base}/sessions"), r#"{"ttl":"60s"}"#)
+                .await
+                .expect(201)["id"]
+                .clone()
+        };
+        let mine = open().await;
+        let other = open().await;
         let [mine, other] = [&mine, &other].map(|id| id.as_str().expect("a text"));
-        client.put(&format!("{base}/locks/busy/claims/{other}"), "").await.expect(201);
-        let mut events = client.events(Method::GET, &format!("{base}/sessions/{mine}/events"), &[]).await;
+        client
+            .put(&format!("{base}/locks/busy/claims/{other}"), "")
+            .await
+            .expect(201);
+        let mut events = client
+            .events(Method::GET, &format!("{base}/sessions/{mine}/events"), &[])
+            .await;
         events.expect("session").await;
         let set = format!("{base}/lock-sets/both");
         for (second, status, event) in [("free", 201, "granted"), ("busy", 202, "queued")] {
             for (lock, reason) in [("a", "broken"), (second, "broken"), (second, "released")] {
                 let body = json!({"locks": ["a", second], "keep_place": true}).to_string();
-                client.put(&format!("{set}/claims/{mine}"), &body).await.expect(status);
+                client
+                    .put(&format!("{set}/claims/{mine}"), &body)
+                    .await
+                    .expect(status);
                 // A second `lost` of the last round would come first.
                 assert_eq!(events.expect(event).await.data["resource"], set);
                 if reason == "broken" {
-                    client.delete(&format!("{base}/locks/{lock}/claims/{mine}?force=true")).await.expect(204);
+                    client
+                        .delete(&format!("{base}/locks/{lock}/claims/{mine}?force=true"))
+                        .await
+                        .expect(204);
                 } else {
                     delete_key(&member, format!("{folder}{lock}/{mine}")).await;
                 }
                 let lost = events.expect("lost").await.data;
-                assert_eq!((&lost["resource"], &lost["reason"]), (&set.as_str().into(), &reason.into()));
-                client.delete(&format!("{set}/claims/{mine}")).await.expect(204);
+                assert_eq!(
+                    (&lost["resource"], &lost["reason"]),
+                    (&set.as_str().into(), &reason.into())
+                );
+                client
+                    .delete(&format!("{set}/claims/{mine}"))
+                    .await
+                    .expect(204);
             }
         }
     }
@@ -225,10 +456,18 @@ async fn a_lock_set_is_lost_once_with_any_of_its_locks() {
 async fn a_read_write_lock_is_lost_with_any_of_its_keys_and_not_with_its_mode() {
     let member = Member::start().await;
     let client = member.client;
-    for (base, folder) in [("/v1", "/default/_meta/rw-locks/file"), ("/v1/ns/-", "file/write")] {
-        let opened = client.post(&format!("{base}/sessions"), r#"{"ttl":"60s"}"#).await.expect(201);
+    for (base, folder) in [
+        ("/v1", "/default/_meta/rw-locks/file"),
+        ("/v1/ns/-", "file/write"),
+    ] {
+        let opened = client
+            .post(&format!("{base}/sessions"), r#"{"ttl":"60s"}"#)
+            .await
+            .expect(201);
         let mine = opened["id"].as_str().expect("a text");
-        let mut events = client.events(Method::GET, &format!("{base}/sessions/{mine}/events"), &[]).await;
+        let mut events = client
+            .events(Method::GET, &format!("{base}/sessions/{mine}/events"), &[])
+            .await;
         events.expect("session").await;
         let lock = format!("{base}/rw-locks/file");
         let claim = format!("{lock}/claims/{mine}");
@@ -236,12 +475,27 @@ async fn a_read_write_lock_is_lost_with_any_of_its_keys_and_not_with_its_mode() 
         events.expect("granted").await;
         for (step, mode) in ["exclusive", "shared", "exclusive"].into_iter().enumerate() {
             let body = json!({"mode": mode}).to_string();
-            client.call(Method::PATCH, &claim, &[("content-type", "application/json")], body).await.expect(200);
+            client
+                .call(
+                    Method::PATCH,
+                    &claim,
+                    &[("content-type", "application/json")],
+                    body,
+                )
+                .await
+                .expect(200);
             if step == 0 {
-                assert_eq!(events.expect("granted").await.data["resource"], lock, "the reader gets a new token");
+                assert_eq!(
+                    events.expect("granted").await.data["resource"],
+                    lock,
+                    "the reader gets a new token"
+                );
             }
             let next = format!("{base}/locks/step{step}");
-            client.put(&format!("{next}/claims/{mine}"), "").await.expect(201);
+            client
+                .put(&format!("{next}/claims/{mine}"), "")
+                .await
+                .expect(201);
             assert_eq!(events.expect("granted").await.data["resource"], next);
         }
         delete_key(&member, format!("{folder}/{mine}")).await;
@@ -270,7 +524,10 @@ async fn a_stream_beats_every_keepalive_interval() {
     let member = Member::start().await;
     let session = open(member.client, r#"{"ttl":"3s"}"#).await;
     let path = format!("/v1/sessions/{session}/events");
-    let mut lines = member.client.events(Method::GET, &path, &[("accept", "application/x-ndjson")]).await;
+    let mut lines = member
+        .client
+        .events(Method::GET, &path, &[("accept", "application/x-ndjson")])
+        .await;
     assert!(lines.line().await.contains(r#""event":"session""#));
     assert_eq!(lines.line().await, "", "before the session ends");
     member.stop().await;
@@ -291,7 +548,10 @@ async fn a_stream_that_closes_ends_only_a_session_that_asked_for_it() {
     for session in [&instant, &hasty] {
         until_gone(client, session).await;
     }
-    let state = client.get(&format!("/v1/sessions/{indifferent}")).await.expect(200);
+    let state = client
+        .get(&format!("/v1/sessions/{indifferent}"))
+        .await
+        .expect(200);
     assert!(seconds(&state["expires_in"]) > 60.0, "{state}");
     member.stop().await;
 }
@@ -306,14 +566,27 @@ async fn a_stream_that_is_opened_in_time_brings_the_session_back() {
     old.expect("session").await;
     drop(old);
     let deadline = Instant::now() + PATIENCE;
-    let left = async || seconds(&client.get(&format!("/v1/sessions/{session}")).await.expect(200)["expires_in"]);
+    let left = async || {
+        seconds(
+            &client
+                .get(&format!("/v1/sessions/{session}"))
+                .await
+                .expect(200)["expires_in"],
+        )
+    };
     while left().await > 10.0 {
-        assert!(Instant::now() < deadline, "the session shall have its grace left");
+        assert!(
+            Instant::now() < deadline,
+            "the session shall have its grace left"
+        );
     }
     let mut new = follow(client, &session).await;
     new.expect("session").await;
     assert!(left().await > 10.0);
-    client.get("/v1/sessions/1f/events").await.problem(404, "session-not-found");
+    client
+        .get("/v1/sessions/1f/events")
+        .await
+        .problem(404, "session-not-found");
     member.stop().await;
 }
 
@@ -324,8 +597,19 @@ async fn a_head_request_is_no_stream() {
     let session = open(client, r#"{"ttl":"5m","disconnect_grace":0}"#).await;
     // The end of a session would follow the answer, so a later round would see it.
     for _ in 0..3 {
-        client.call(Method::HEAD, &format!("/v1/sessions/{session}/events"), &[], "").await.expect(200);
-        client.post(&format!("/v1/sessions/{session}/keepalive"), "{}").await.expect(200);
+        client
+            .call(
+                Method::HEAD,
+                &format!("/v1/sessions/{session}/events"),
+                &[],
+                "",
+            )
+            .await
+            .expect(200);
+        client
+            .post(&format!("/v1/sessions/{session}/keepalive"), "{}")
+            .await
+            .expect(200);
     }
     member.stop().await;
 }

@@ -17,7 +17,12 @@ async fn open(client: Client, document: &str) -> String {
 async fn a_session_is_opened_shown_and_closed() {
     let member = Member::start().await;
     let client = member.client;
-    let answer = client.post("/v1/sessions", r#"{"ttl":"60s","name":"billing-7","labels":{"zone":"a"}}"#).await;
+    let answer = client
+        .post(
+            "/v1/sessions",
+            r#"{"ttl":"60s","name":"billing-7","labels":{"zone":"a"}}"#,
+        )
+        .await;
     let session = answer.expect(201);
     let id = session["id"].as_str().unwrap();
     let path = format!("/v1/sessions/{id}");
@@ -30,27 +35,56 @@ async fn a_session_is_opened_shown_and_closed() {
     }
     assert_eq!(session["epoch"], crate::support::EPOCH);
 
-    let claim = client.put(&format!("/v1/locks/a%2Fb/claims/{id}"), "").await.expect(201);
+    let claim = client
+        .put(&format!("/v1/locks/a%2Fb/claims/{id}"), "")
+        .await
+        .expect(201);
     let shown = client.get(&path).await.expect(200);
-    assert_eq!((&shown["name"], &shown["labels"]["zone"]), (&"billing-7".into(), &"a".into()));
+    assert_eq!(
+        (&shown["name"], &shown["labels"]["zone"]),
+        (&"billing-7".into(), &"a".into())
+    );
     let claims = json!([{"resource": "/v1/locks/a%2Fb", "state": "held", "token": claim["token"]}]);
     assert_eq!(shown["claims"], claims);
-    assert!(shown["expires_in"].as_str().unwrap().ends_with('s'), "{shown}");
+    assert!(
+        shown["expires_in"].as_str().unwrap().ends_with('s'),
+        "{shown}"
+    );
 
-    assert_eq!(client.post(&format!("{path}/keepalive"), "").await.expect(200), life);
+    assert_eq!(
+        client
+            .post(&format!("{path}/keepalive"), "")
+            .await
+            .expect(200),
+        life
+    );
     client.delete(&path).await.expect(204);
     client.delete(&path).await.expect(204);
     client.get(&path).await.problem(404, "session-not-found");
-    client.post(&format!("{path}/keepalive"), "").await.problem(404, "session-not-found");
-    assert_eq!(client.get("/v1/locks/a%2Fb").await.expect(200)["state"], "free", "its claims went with it");
+    client
+        .post(&format!("{path}/keepalive"), "")
+        .await
+        .problem(404, "session-not-found");
+    assert_eq!(
+        client.get("/v1/locks/a%2Fb").await.expect(200)["state"],
+        "free",
+        "its claims went with it"
+    );
     member.stop().await;
 }
 
 #[tokio::test]
 async fn a_session_needs_no_document() {
     let member = Member::start().await;
-    let session = member.client.call(Method::POST, "/v1/sessions", &[], "").await.expect(201);
-    assert_eq!((&session["ttl"], &session["labels"]), (&"10s".into(), &json!({})));
+    let session = member
+        .client
+        .call(Method::POST, "/v1/sessions", &[], "")
+        .await
+        .expect(201);
+    assert_eq!(
+        (&session["ttl"], &session["labels"]),
+        (&"10s".into(), &json!({}))
+    );
     assert!(session.get("disconnect_grace").is_none() && session.get("lock_delay").is_none());
     member.stop().await;
 }
@@ -61,28 +95,50 @@ async fn a_keepalive_changes_the_ttl_for_good() {
     let client = member.client;
     let session = open(client, r#"{"ttl":"60s"}"#).await;
     let keepalive = format!("/v1/sessions/{session}/keepalive");
-    for (document, ttl) in
-        [(r#"{"ttl":"5m"}"#, "300s"), ("", "300s"), (r#"{"ttl":30}"#, "30s"), (r#"{"ttl":"1ms"}"#, "2s")]
-    {
+    for (document, ttl) in [
+        (r#"{"ttl":"5m"}"#, "300s"),
+        ("", "300s"),
+        (r#"{"ttl":30}"#, "30s"),
+        (r#"{"ttl":"1ms"}"#, "2s"),
+    ] {
         let revision = member.handle().revision();
-        assert_eq!(client.post(&keepalive, document).await.expect(200)["ttl"], ttl);
+        assert_eq!(
+            client.post(&keepalive, document).await.expect(200)["ttl"],
+            ttl
+        );
         assert_eq!(member.handle().revision(), revision, "no key changes");
     }
     for wrong in [r#"{"name":"a"}"#, r#"{"ttl":0}"#, r#"{"ttl":"8761h"}"#] {
-        client.post(&keepalive, wrong).await.problem(400, "invalid-request");
+        client
+            .post(&keepalive, wrong)
+            .await
+            .problem(400, "invalid-request");
     }
-    client.post("/v1/sessions/1f/keepalive", r#"{"ttl":"5m"}"#).await.problem(404, "session-not-found");
+    client
+        .post("/v1/sessions/1f/keepalive", r#"{"ttl":"5m"}"#)
+        .await
+        .problem(404, "session-not-found");
     member.stop().await;
 }
 
 #[tokio::test]
 async fn a_ttl_is_raised_to_the_least_there_is() {
     let member = Member::start().await;
-    let session = member.client.post("/v1/sessions", r#"{"ttl":"500ms"}"#).await.expect(201);
+    let session = member
+        .client
+        .post("/v1/sessions", r#"{"ttl":"500ms"}"#)
+        .await
+        .expect(201);
     assert_eq!(session["ttl"], "2s");
     for _ in 0..2 {
-        let opened = member.client.put("/v1/sessions/1f", r#"{"ttl":"500ms"}"#).await;
-        assert!([200, 201].contains(&opened.status), "an equal request finds the same session: {opened:?}");
+        let opened = member
+            .client
+            .put("/v1/sessions/1f", r#"{"ttl":"500ms"}"#)
+            .await;
+        assert!(
+            [200, 201].contains(&opened.status),
+            "an equal request finds the same session: {opened:?}"
+        );
     }
     member.stop().await;
 }
@@ -95,10 +151,20 @@ async fn opening_the_same_session_again_is_safe() {
     let first = client.put("/v1/sessions/1f", document).await.expect(201);
     let again = client.put("/v1/sessions/1f", document).await.expect(200);
     assert_eq!(first, again);
-    for other in [r#"{"ttl":"2m","name":"b"}"#, r#"{"ttl":"60s","name":"a"}"#, "{}"] {
-        client.put("/v1/sessions/1f", other).await.problem(409, "session-conflict");
+    for other in [
+        r#"{"ttl":"2m","name":"b"}"#,
+        r#"{"ttl":"60s","name":"a"}"#,
+        "{}",
+    ] {
+        client
+            .put("/v1/sessions/1f", other)
+            .await
+            .problem(409, "session-conflict");
     }
-    client.put("/v1/ns/shop/sessions/1f", document).await.problem(409, "session-conflict");
+    client
+        .put("/v1/ns/shop/sessions/1f", document)
+        .await
+        .problem(409, "session-conflict");
     member.stop().await;
 }
 
@@ -110,16 +176,26 @@ async fn sessions_are_listed_page_by_page() {
     for _ in 0..5 {
         opened.insert(client.session().await);
     }
-    let (mut listed, mut query) = (Vec::new(), "limit=2".to_owned());
+    let mut listed = Vec::new();
+    let mut query = "limit=2".to_owned();
     loop {
-        let page = client.get(&format!("/v1/sessions?{query}")).await.expect(200);
+        let page = client
+            .get(&format!("/v1/sessions?{query}"))
+            .await
+            .expect(200);
         let items = page["items"].as_array().unwrap().iter();
         listed.extend(items.map(|session| session["id"].as_str().unwrap().to_owned()));
         client.session().await;
-        let Some(token) = page["next_page_token"].as_str() else { break };
+        let Some(token) = page["next_page_token"].as_str() else {
+            break;
+        };
         query = format!("limit=2&page_token={token}");
     }
-    assert_eq!(listed, Vec::from_iter(opened), "sessions that were opened between pages are not listed");
+    assert_eq!(
+        listed,
+        Vec::from_iter(opened),
+        "sessions that were opened between pages are not listed"
+    );
     member.stop().await;
 }
 
@@ -130,8 +206,15 @@ async fn sessions_are_found_by_name_and_label() {
     let a = open(client, r#"{"ttl":"5m","name":"a","labels":{"zone":"x"}}"#).await;
     let b = open(client, r#"{"ttl":"5m","name":"b","labels":{"zone":"y"}}"#).await;
     let found = async |query: &str| {
-        let page = client.get(&format!("/v1/sessions?{query}")).await.expect(200);
-        let ids = page["items"].as_array().unwrap().iter().map(|session| session["id"].as_str().unwrap().to_owned());
+        let page = client
+            .get(&format!("/v1/sessions?{query}"))
+            .await
+            .expect(200);
+        let ids = page["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|session| session["id"].as_str().unwrap().to_owned());
         ids.collect::<Vec<_>>()
     };
     assert_eq!(found("name=a").await, std::slice::from_ref(&a));
@@ -147,16 +230,32 @@ async fn the_name_of_a_session_is_shown_beside_it() {
     let client = member.client;
     let first = client.session().await;
     let named = open(client, r#"{"ttl":"5m","name":"billing-7"}"#).await;
-    for (kind, claims) in [("locks", "claims"), ("rw-locks", "claims"), ("elections", "candidates")] {
-        client.put(&format!("/v1/{kind}/a/{claims}/{first}"), "").await.expect(201);
+    for (kind, claims) in [
+        ("locks", "claims"),
+        ("rw-locks", "claims"),
+        ("elections", "candidates"),
+    ] {
+        client
+            .put(&format!("/v1/{kind}/a/{claims}/{first}"), "")
+            .await
+            .expect(201);
         // A candidate always keeps its place.
         let body = if kind == "elections" { "" } else { KEEP };
-        client.put(&format!("/v1/{kind}/a/{claims}/{named}"), body).await.expect(202);
+        client
+            .put(&format!("/v1/{kind}/a/{claims}/{named}"), body)
+            .await
+            .expect(202);
     }
-    client.put(&format!("/v1/groups/a/members/{named}"), "").await.expect(201);
-    for (path, list) in
-        [("locks/a", "queue"), ("rw-locks/a", "queue"), ("elections/a", "candidates"), ("groups/a", "members")]
-    {
+    client
+        .put(&format!("/v1/groups/a/members/{named}"), "")
+        .await
+        .expect(201);
+    for (path, list) in [
+        ("locks/a", "queue"),
+        ("rw-locks/a", "queue"),
+        ("elections/a", "candidates"),
+        ("groups/a", "members"),
+    ] {
         let thing = client.get(&format!("/v1/{path}")).await.expect(200);
         assert_eq!(
             (&thing[list][0]["session"], &thing[list][0]["name"]),
@@ -166,39 +265,79 @@ async fn the_name_of_a_session_is_shown_beside_it() {
     }
     let mut events = client.events(Method::GET, "/v1/locks/a/events", &[]).await;
     events.expect("held").await;
-    assert_eq!(events.expect("queue").await.data["queue"][0]["name"], "billing-7");
+    assert_eq!(
+        events.expect("queue").await.data["queue"][0]["name"],
+        "billing-7"
+    );
     member.stop().await;
 }
 
 #[tokio::test]
 async fn a_batch_of_keepalives_has_the_remaining_times() {
     let member = Member::start().await;
-    let (client, handle) = (member.client, member.handle());
-    let (a, b) = (open(client, r#"{"ttl":"5m","name":"a"}"#).await, open(client, r#"{"ttl":"60s"}"#).await);
-    let (_, lease, _) = handle.leases().grant(Identity::default(), LeaseId::NONE, 100).await.unwrap();
+    let client = member.client;
+    let handle = member.handle();
+    let a = open(client, r#"{"ttl":"5m","name":"a"}"#).await;
+    let b = open(client, r#"{"ttl":"60s"}"#).await;
+    let (_, lease, _) = handle
+        .leases()
+        .grant(Identity::default(), LeaseId::NONE, 100)
+        .await
+        .unwrap();
     let of_etcd = format!("{:x}", lease.get());
     let asked = format!("/v1/sessions?ids={b},1f,{of_etcd},{a}");
     let ids = |page: &Value| -> Vec<String> {
-        page["items"].as_array().unwrap().iter().map(|session| session["id"].as_str().unwrap().to_owned()).collect()
+        page["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|session| session["id"].as_str().unwrap().to_owned())
+            .collect()
     };
     assert_eq!(
         ids(&client.get(&asked).await.expect(200)),
         [b.clone(), a.clone()],
         "the lease of the etcd client has no key in this namespace yet"
     );
-    let put = PutRequest { key: "/default/locks/l/1".into(), lease, ..PutRequest::default() };
+    let put = PutRequest {
+        key: "/default/locks/l/1".into(),
+        lease,
+        ..PutRequest::default()
+    };
     handle.put(Identity::default(), put).await.unwrap();
     let page = client.get(&asked).await.expect(200);
     assert_eq!(ids(&page), [b.clone(), of_etcd, a.clone()]);
-    for (session, ttl) in page["items"].as_array().unwrap().iter().zip([60.0, 100.0, 300.0]) {
+    for (session, ttl) in page["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .zip([60.0, 100.0, 300.0])
+    {
         assert_eq!(seconds(&session["ttl"]), ttl);
         let left = seconds(&session["expires_in"]);
         assert!(left > ttl - 30.0 && left <= ttl, "{session}");
     }
-    client.delete(&format!("/v1/sessions/{b}")).await.expect(204);
-    assert_eq!(ids(&client.get(&format!("/v1/sessions?ids={b},{a}")).await.expect(200)), std::slice::from_ref(&a));
-    for query in [format!("{a}&limit=1"), vec![a.as_str(); 101].join(","), "what".to_owned(), String::new()] {
-        client.get(&format!("/v1/sessions?ids={query}")).await.problem(400, "invalid-request");
+    client
+        .delete(&format!("/v1/sessions/{b}"))
+        .await
+        .expect(204);
+    assert_eq!(
+        ids(&client
+            .get(&format!("/v1/sessions?ids={b},{a}"))
+            .await
+            .expect(200)),
+        std::slice::from_ref(&a)
+    );
+    for query in [
+        format!("{a}&limit=1"),
+        vec![a.as_str(); 101].join(","),
+        "what".to_owned(),
+        String::new(),
+    ] {
+        client
+            .get(&format!("/v1/sessions?ids={query}"))
+            .await
+            .problem(400, "invalid-request");
     }
     member.stop().await;
 }
@@ -209,9 +348,16 @@ async fn many_sessions_are_kept_alive_in_one_request() {
     let client = member.client;
     let session = open(client, r#"{"ttl":"30s"}"#).await;
     let body = format!(r#"{{"ids":["{session}","1f"]}}"#);
-    let results = client.post("/v1/sessions:keepalive", &body).await.expect(200)["results"].clone();
+    let results = client
+        .post("/v1/sessions:keepalive", &body)
+        .await
+        .expect(200)["results"]
+        .clone();
     let expected = json!([{"id": session, "state": "alive", "ttl": "30s"}, {"id": "1f", "state": "not-found"}]);
     assert_eq!(results, expected);
-    client.post("/v1/sessions:keepalive", r#"{"ids":["x"]}"#).await.problem(400, "invalid-request");
+    client
+        .post("/v1/sessions:keepalive", r#"{"ids":["x"]}"#)
+        .await
+        .problem(400, "invalid-request");
     member.stop().await;
 }

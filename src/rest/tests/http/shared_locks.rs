@@ -14,31 +14,60 @@ async fn claim_path(client: Client, thing: &str) -> String {
 }
 
 async fn patch(client: Client, path: &str, document: &'static str) -> crate::support::Answer {
-    client.call(Method::PATCH, path, &[("content-type", "application/json")], document).await
+    client
+        .call(
+            Method::PATCH,
+            path,
+            &[("content-type", "application/json")],
+            document,
+        )
+        .await
 }
 
 #[tokio::test]
 async fn readers_share_and_a_writer_is_alone() {
     let member = Member::start().await;
     let client = member.client;
-    let (a, b) = (claim_path(client, "rw-locks/catalog").await, claim_path(client, "rw-locks/catalog").await);
-    let (writer, late) = (claim_path(client, "rw-locks/catalog").await, claim_path(client, "rw-locks/catalog").await);
+    let a = claim_path(client, "rw-locks/catalog").await;
+    let b = claim_path(client, "rw-locks/catalog").await;
+    let writer = claim_path(client, "rw-locks/catalog").await;
+    let late = claim_path(client, "rw-locks/catalog").await;
     let shared = r#"{"mode":"shared"}"#;
     let first = client.put(&a, shared).await.expect(201);
-    assert_eq!((&first["mode"], &first["lock"]), (&"shared".into(), &"catalog".into()));
-    assert!(first["etcd_key"].as_str().unwrap().starts_with("/default/rw-locks/catalog/read/"));
+    assert_eq!(
+        (&first["mode"], &first["lock"]),
+        (&"shared".into(), &"catalog".into())
+    );
+    assert!(
+        first["etcd_key"]
+            .as_str()
+            .unwrap()
+            .starts_with("/default/rw-locks/catalog/read/")
+    );
     client.put(&b, shared).await.expect(201);
     assert_eq!(client.put(&writer, KEEP).await.expect(202)["position"], 2);
     client.put(&late, WAITING_READER).await.expect(202);
     let lock = client.get("/v1/rw-locks/catalog").await.expect(200);
     assert_eq!((&lock["holding"], &lock["waiting"]), (&2.into(), &2.into()));
-    let modes =
-        |field: &str| -> Vec<_> { lock[field].as_array().unwrap().iter().map(|claim| claim["mode"].clone()).collect() };
+    let modes = |field: &str| -> Vec<_> {
+        lock[field]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|claim| claim["mode"].clone())
+            .collect()
+    };
     assert_eq!(
         (modes("holders"), modes("queue")),
-        (vec!["shared".into(); 2], vec!["exclusive".into(), "shared".into()])
+        (
+            vec!["shared".into(); 2],
+            vec!["exclusive".into(), "shared".into()]
+        )
     );
-    client.put(&a, r#"{"mode":"exclusive"}"#).await.problem(409, "claim-conflict");
+    client
+        .put(&a, r#"{"mode":"exclusive"}"#)
+        .await
+        .problem(409, "claim-conflict");
 
     let waiting = writer.clone();
     let waiting = tokio::spawn(async move { client.put(&waiting, r#"{"wait":"30s"}"#).await });
@@ -54,22 +83,42 @@ async fn readers_share_and_a_writer_is_alone() {
 async fn a_writer_lets_readers_in_and_takes_the_lock_back_when_they_left() {
     let member = Member::start().await;
     let client = member.client;
-    let (writer, reader) = (claim_path(client, "rw-locks/catalog").await, claim_path(client, "rw-locks/catalog").await);
+    let writer = claim_path(client, "rw-locks/catalog").await;
+    let reader = claim_path(client, "rw-locks/catalog").await;
     let next = claim_path(client, "rw-locks/catalog").await;
     let held = client.put(&writer, "").await.expect(201);
     client.put(&reader, WAITING_READER).await.expect(202);
     client.put(&next, KEEP).await.expect(202);
     let path = reader.clone();
     let waiting = tokio::spawn(async move { client.get(&format!("{path}?wait=30s")).await });
-    let down = patch(client, &writer, r#"{"mode":"shared"}"#).await.expect(200);
-    assert_eq!((&down["mode"], &down["token"]), (&"shared".into(), &held["token"]), "the token stays");
+    let down = patch(client, &writer, r#"{"mode":"shared"}"#)
+        .await
+        .expect(200);
+    assert_eq!(
+        (&down["mode"], &down["token"]),
+        (&"shared".into(), &held["token"]),
+        "the token stays"
+    );
     assert_eq!(joined(waiting).await.expect(200)["state"], "held");
-    assert_eq!(client.get(&next).await.expect(200)["state"], "queued", "the next writer waits for both");
-    patch(client, &writer, r#"{"mode":"exclusive"}"#).await.problem(409, "upgrade-not-possible");
-    patch(client, &next, r#"{"mode":"shared"}"#).await.problem(409, "upgrade-not-possible");
+    assert_eq!(
+        client.get(&next).await.expect(200)["state"],
+        "queued",
+        "the next writer waits for both"
+    );
+    patch(client, &writer, r#"{"mode":"exclusive"}"#)
+        .await
+        .problem(409, "upgrade-not-possible");
+    patch(client, &next, r#"{"mode":"shared"}"#)
+        .await
+        .problem(409, "upgrade-not-possible");
     client.delete(&reader).await.expect(204);
-    let up = patch(client, &writer, r#"{"mode":"exclusive"}"#).await.expect(200);
-    assert_eq!((&up["mode"], &up["token"]), (&"exclusive".into(), &held["token"]));
+    let up = patch(client, &writer, r#"{"mode":"exclusive"}"#)
+        .await
+        .expect(200);
+    assert_eq!(
+        (&up["mode"], &up["token"]),
+        (&"exclusive".into(), &held["token"])
+    );
     client.delete(&writer).await.expect(204);
     assert_eq!(client.get(&next).await.expect(200)["state"], "held");
     member.stop().await;
@@ -83,11 +132,21 @@ async fn a_reader_that_becomes_the_writer_has_a_new_token() {
     let session = client.session().await;
     let claim = format!("/v1/rw-locks/catalog/claims/{session}");
     let read = client.put(&claim, r#"{"mode":"shared"}"#).await.expect(201);
-    let mut events = client.events(Method::GET, &format!("/v1/sessions/{session}/events"), &[]).await;
-    assert_eq!(events.expect("session").await.data["claims"][0]["token"], read["token"]);
-    let written = patch(client, &claim, r#"{"mode":"exclusive"}"#).await.expect(200);
+    let mut events = client
+        .events(Method::GET, &format!("/v1/sessions/{session}/events"), &[])
+        .await;
+    assert_eq!(
+        events.expect("session").await.data["claims"][0]["token"],
+        read["token"]
+    );
+    let written = patch(client, &claim, r#"{"mode":"exclusive"}"#)
+        .await
+        .expect(200);
     assert_ne!(written["token"], read["token"]);
-    assert_eq!(events.expect("granted").await.data["token"], written["token"]);
+    assert_eq!(
+        events.expect("granted").await.data["token"],
+        written["token"]
+    );
     member.stop().await;
 }
 
@@ -95,17 +154,26 @@ async fn a_reader_that_becomes_the_writer_has_a_new_token() {
 #[tokio::test]
 async fn a_record_that_no_claim_would_write_ends_no_member() {
     let member = Member::start().await;
-    let (client, handle) = (member.client, member.handle());
+    let client = member.client;
+    let handle = member.handle();
     let session = client.session().await;
     let claim = format!("/v1/rw-locks/catalog/claims/{session}");
     client.put(&claim, "").await.expect(201);
     let record = format!("/default/_meta/rw-locks/catalog/{session}");
-    let value = format!(r#"{{"keys":["/default/rw-locks/catalog/write/{session}"],"shared":"{record}"}}"#);
+    let value =
+        format!(r#"{{"keys":["/default/rw-locks/catalog/write/{session}"],"shared":"{record}"}}"#);
     let lease = LeaseId::new(i64::from_str_radix(&session, 16).unwrap());
-    let put = PutRequest { key: record.into(), value: value.into(), lease, ..PutRequest::default() };
+    let put = PutRequest {
+        key: record.into(),
+        value: value.into(),
+        lease,
+        ..PutRequest::default()
+    };
     handle.put(Identity::default(), put).await.unwrap();
     // The upgrade does not delete the key that the record names.
-    patch(client, &claim, r#"{"mode":"exclusive"}"#).await.expect(200);
+    patch(client, &claim, r#"{"mode":"exclusive"}"#)
+        .await
+        .expect(200);
     assert_eq!(client.get(&claim).await.expect(200)["state"], "held");
     client.put("/v1/kv/other", "goes on").await.expect(201);
     member.stop().await;
@@ -116,33 +184,69 @@ async fn a_semaphore_serves_whole_claims_first_come_first_served() {
     let member = Member::start().await;
     let client = member.client;
     let claim = claim_path(client, "semaphores/workers").await;
-    client.put(&claim, "").await.problem(404, "semaphore-not-found");
-    client.get("/v1/semaphores/workers").await.problem(404, "semaphore-not-found");
-    client.put("/v1/semaphores/workers", r#"{"limit":3}"#).await.expect(201);
-    client.put(&claim, r#"{"permits":4}"#).await.problem(409, "permits-exceed-limit");
-    assert_eq!(client.put(&claim, r#"{"permits":2}"#).await.expect(201)["permits"], 2);
-    let (large, small) =
-        (claim_path(client, "semaphores/workers").await, claim_path(client, "semaphores/workers").await);
-    client.put(&large, r#"{"permits":2,"keep_place":true}"#).await.expect(202);
+    client
+        .put(&claim, "")
+        .await
+        .problem(404, "semaphore-not-found");
+    client
+        .get("/v1/semaphores/workers")
+        .await
+        .problem(404, "semaphore-not-found");
+    client
+        .put("/v1/semaphores/workers", r#"{"limit":3}"#)
+        .await
+        .expect(201);
+    client
+        .put(&claim, r#"{"permits":4}"#)
+        .await
+        .problem(409, "permits-exceed-limit");
+    assert_eq!(
+        client.put(&claim, r#"{"permits":2}"#).await.expect(201)["permits"],
+        2
+    );
+    let large = claim_path(client, "semaphores/workers").await;
+    let small = claim_path(client, "semaphores/workers").await;
+    client
+        .put(&large, r#"{"permits":2,"keep_place":true}"#)
+        .await
+        .expect(202);
     client.put(&small, KEEP).await.expect(202);
     let queue = client.get("/v1/semaphores/workers").await.expect(200)["queue"].clone();
-    assert_eq!((&queue[0]["permits"], &queue[1]["permits"]), (&2.into(), &1.into()));
-    let (path, other) = (large.clone(), small.clone());
+    assert_eq!(
+        (&queue[0]["permits"], &queue[1]["permits"]),
+        (&2.into(), &1.into())
+    );
+    let path = large.clone();
+    let other = small.clone();
     let large_waits = tokio::spawn(async move { client.get(&format!("{path}?wait=30s")).await });
     let small_waits = tokio::spawn(async move { client.get(&format!("{other}?wait=30s")).await });
-    let raised = client.put("/v1/semaphores/workers", r#"{"limit":5}"#).await.expect(200);
+    let raised = client
+        .put("/v1/semaphores/workers", r#"{"limit":5}"#)
+        .await
+        .expect(200);
     assert_eq!(raised["previous"], 3);
     assert_eq!(joined(large_waits).await.expect(200)["state"], "held");
     assert_eq!(joined(small_waits).await.expect(200)["state"], "held");
 
-    client.put("/v1/semaphores/workers", r#"{"limit":1}"#).await.expect(200);
+    client
+        .put("/v1/semaphores/workers", r#"{"limit":1}"#)
+        .await
+        .expect(200);
     let state = client.get("/v1/semaphores/workers").await.expect(200);
-    assert_eq!((&state["holding"], &state["limit"]), (&3.into(), &1.into()), "a lower limit revokes no permit");
+    assert_eq!(
+        (&state["holding"], &state["limit"]),
+        (&3.into(), &1.into()),
+        "a lower limit revokes no permit"
+    );
     let late = claim_path(client, "semaphores/workers").await;
     client.put(&late, KEEP).await.expect(202);
     for path in [&claim, &large] {
         client.delete(path).await.expect(204);
-        assert_eq!(client.get(&late).await.expect(200)["state"], "queued", "it drains");
+        assert_eq!(
+            client.get(&late).await.expect(200)["state"],
+            "queued",
+            "it drains"
+        );
     }
     client.delete(&small).await.expect(204);
     assert_eq!(client.get(&late).await.expect(200)["state"], "held");
@@ -155,27 +259,49 @@ async fn a_set_is_taken_all_or_none_and_without_deadlock() {
     let client = member.client;
     let alone = claim_path(client, "locks/a").await;
     client.put(&alone, "").await.expect(201);
-    let (one, two) = (claim_path(client, "lock-sets/one").await, claim_path(client, "lock-sets/two").await);
-    client.put(&one, r#"{"locks":["a","b"]}"#).await.problem(409, "lock-held");
-    assert_eq!(client.get("/v1/locks/b").await.expect(200)["state"], "free", "none is taken");
-    let (ab, ba) = (r#"{"locks":["a","b"],"keep_place":true}"#, r#"{"locks":["b","a"],"keep_place":true}"#);
+    let one = claim_path(client, "lock-sets/one").await;
+    let two = claim_path(client, "lock-sets/two").await;
+    client
+        .put(&one, r#"{"locks":["a","b"]}"#)
+        .await
+        .problem(409, "lock-held");
+    assert_eq!(
+        client.get("/v1/locks/b").await.expect(200)["state"],
+        "free",
+        "none is taken"
+    );
+    let ab = r#"{"locks":["a","b"],"keep_place":true}"#;
+    let ba = r#"{"locks":["b","a"],"keep_place":true}"#;
     let queued = client.put(&one, ab).await.expect(202);
-    assert_eq!((&queued["locks"], &queued["lock_set"]), (&serde_json::json!(["a", "b"]), &"one".into()));
+    assert_eq!(
+        (&queued["locks"], &queued["lock_set"]),
+        (&serde_json::json!(["a", "b"]), &"one".into())
+    );
     client.put(&two, ba).await.expect(202);
     client.put(&one, ba).await.problem(409, "claim-conflict");
-    let (path, other) = (one.clone(), two.clone());
+    let path = one.clone();
+    let other = two.clone();
     let one_waits = tokio::spawn(async move { client.get(&format!("{path}?wait=30s")).await });
     let two_waits = tokio::spawn(async move { client.get(&format!("{other}?wait=30s")).await });
     client.delete(&alone).await.expect(204);
     let token = joined(one_waits).await.expect(200)["token"].clone();
     for lock in ["a", "b"] {
-        assert_eq!(client.get(&format!("/v1/locks/{lock}")).await.expect(200)["holder"]["token"], token);
+        assert_eq!(
+            client.get(&format!("/v1/locks/{lock}")).await.expect(200)["holder"]["token"],
+            token
+        );
     }
     let set = client.get("/v1/lock-sets/one").await.expect(200);
     let holder = &set["holders"][0];
-    assert_eq!((&holder["locks"], &holder["token"]), (&serde_json::json!(["a", "b"]), &token));
+    assert_eq!(
+        (&holder["locks"], &holder["token"]),
+        (&serde_json::json!(["a", "b"]), &token)
+    );
     assert!(holder["since"].is_string(), "{holder}");
-    assert_eq!(client.get("/v1/lock-sets/two").await.expect(200)["queue"][0]["locks"], serde_json::json!(["b", "a"]));
+    assert_eq!(
+        client.get("/v1/lock-sets/two").await.expect(200)["queue"][0]["locks"],
+        serde_json::json!(["b", "a"])
+    );
     client.delete(&one).await.expect(204);
     assert_eq!(joined(two_waits).await.expect(200)["state"], "held");
     client.delete(&two).await.expect(204);

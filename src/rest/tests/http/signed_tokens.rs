@@ -12,7 +12,11 @@ use crate::tenants::User;
 /// The claims of a token, if a published key has signed it.
 async fn verified(client: Client, token: &Value) -> Value {
     let part = |text: &str| URL_SAFE_NO_PAD.decode(text).expect("base64url");
-    let (signed, signature) = token.as_str().expect("a token").rsplit_once('.').expect("three parts");
+    let (signed, signature) = token
+        .as_str()
+        .expect("a token")
+        .rsplit_once('.')
+        .expect("three parts");
     let (header, claims) = signed.split_once('.').expect("three parts");
     let header: Value = serde_json::from_slice(&part(header)).expect("a document");
     let keys = client.get("/.well-known/jwks.json").await.expect(200)["keys"].clone();
@@ -29,7 +33,8 @@ async fn verified(client: Client, token: &Value) -> Value {
     ]
     .concat();
     let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point);
-    key.verify(signed.as_bytes(), &part(signature)).expect("a signature by that key");
+    key.verify(signed.as_bytes(), &part(signature))
+        .expect("a signature by that key");
     serde_json::from_slice(&part(claims)).expect("a document")
 }
 
@@ -37,11 +42,13 @@ async fn verified(client: Client, token: &Value) -> Value {
 async fn every_grant_comes_with_a_token_that_can_be_checked_without_asking() {
     let member = Member::start().await;
     let client = member.client;
-    let (first, second) = (client.session().await, client.session().await);
+    let first = client.session().await;
+    let second = client.session().await;
     let claim = |session: &str| format!("/v1/locks/orders/claims/{session}");
     let held = client.put(&claim(&first), "").await.expect(201);
     let claims = verified(client, &held["token_jws"]).await;
-    let (begun, ends) = (claims["iat"].as_u64().unwrap(), claims["exp"].as_u64().unwrap());
+    let begun = claims["iat"].as_u64().unwrap();
+    let ends = claims["exp"].as_u64().unwrap();
     assert!(ends > begun);
     assert_eq!(
         claims,
@@ -50,19 +57,49 @@ async fn every_grant_comes_with_a_token_that_can_be_checked_without_asking() {
     );
 
     let queued = client.put(&claim(&second), KEEP).await.expect(202);
-    assert!(queued.get("token_jws").is_none(), "a waiting claim has no signed token");
+    assert!(
+        queued.get("token_jws").is_none(),
+        "a waiting claim has no signed token"
+    );
     client.delete(&claim(&first)).await.expect(204);
-    let granted = client.get(&format!("{}?wait=20s", claim(&second))).await.expect(200);
-    assert_eq!(verified(client, &granted["token_jws"]).await["token"], granted["token"]);
+    let granted = client
+        .get(&format!("{}?wait=20s", claim(&second)))
+        .await
+        .expect(200);
+    assert_eq!(
+        verified(client, &granted["token_jws"]).await["token"],
+        granted["token"]
+    );
 
-    let set = client.post("/v1/lock-sets/both/claims", r#"{"ttl":"1m","locks":["a","b"]}"#).await.expect(201);
+    let set = client
+        .post(
+            "/v1/lock-sets/both/claims",
+            r#"{"ttl":"1m","locks":["a","b"]}"#,
+        )
+        .await
+        .expect(201);
     let locks = verified(client, &set["token_jws"]).await["locks"].clone();
     assert_eq!(locks, json!(["/default/locks/a", "/default/locks/b"]));
-    let reader = client.post("/v1/rw-locks/catalog/claims", r#"{"ttl":"1m","mode":"shared"}"#).await.expect(201);
-    assert_eq!(verified(client, &reader["token_jws"]).await["mode"], "shared");
-    let leader = client.post("/v1/elections/shards/candidates", r#"{"ttl":"1m"}"#).await.expect(201);
+    let reader = client
+        .post(
+            "/v1/rw-locks/catalog/claims",
+            r#"{"ttl":"1m","mode":"shared"}"#,
+        )
+        .await
+        .expect(201);
+    assert_eq!(
+        verified(client, &reader["token_jws"]).await["mode"],
+        "shared"
+    );
+    let leader = client
+        .post("/v1/elections/shards/candidates", r#"{"ttl":"1m"}"#)
+        .await
+        .expect(201);
     let claims = verified(client, &leader["token_jws"]).await;
-    assert_eq!((&claims["lock"], &claims["token"]), (&"/default/elections/shards".into(), &leader["token"]));
+    assert_eq!(
+        (&claims["lock"], &claims["token"]),
+        (&"/default/elections/shards".into(), &leader["token"])
+    );
     member.stop().await;
 }
 
@@ -71,10 +108,22 @@ async fn the_token_of_a_set_is_no_token_of_a_lock_with_its_name() {
     let member = Member::start().await;
     let client = member.client;
     let path = "/v1/ns/-/lock-sets/%2Fv%2Flocks%2Fjob/claims";
-    let set = client.post(path, r#"{"ttl":"1m","locks":["a","b"]}"#).await.expect(201);
+    let set = client
+        .post(path, r#"{"ttl":"1m","locks":["a","b"]}"#)
+        .await
+        .expect(201);
     let claims = verified(client, &set["token_jws"]).await;
-    assert_eq!((claims.get("lock"), &claims["locks"]), (None, &json!(["a", "b"])));
-    assert!(claims["lock_set"].as_str().unwrap().starts_with("/-/lock-sets/"), "{claims}");
+    assert_eq!(
+        (claims.get("lock"), &claims["locks"]),
+        (None, &json!(["a", "b"]))
+    );
+    assert!(
+        claims["lock_set"]
+            .as_str()
+            .unwrap()
+            .starts_with("/-/lock-sets/"),
+        "{claims}"
+    );
     member.stop().await;
 }
 
@@ -82,11 +131,22 @@ async fn the_token_of_a_set_is_no_token_of_a_lock_with_its_name() {
 async fn the_owner_of_a_claim_gets_no_signed_token_without_the_rights_to_its_keys() {
     let issuer = Issuer::of("pay");
     let member = secured(issuer.believed()).await;
-    let [holder, reader] = ["locks:acquire", "locks:read"].map(|scope| User::with(&member, issuer.token("a", scope)));
-    let held = holder.call(Method::POST, "/v1/locks/l/claims", r#"{"ttl":"1m"}"#).await.expect(201);
+    let [holder, reader] =
+        ["locks:acquire", "locks:read"].map(|scope| User::with(&member, issuer.token("a", scope)));
+    let held = holder
+        .call(Method::POST, "/v1/locks/l/claims", r#"{"ttl":"1m"}"#)
+        .await
+        .expect(201);
     let path = format!("/v1/locks/l/claims/{}", held["session"].as_str().unwrap());
     assert!(holder.call(Method::GET, &path, "").await.expect(200)["token_jws"].is_string());
-    assert_eq!(reader.call(Method::GET, &path, "").await.expect(200).get("token_jws"), None);
+    assert_eq!(
+        reader
+            .call(Method::GET, &path, "")
+            .await
+            .expect(200)
+            .get("token_jws"),
+        None
+    );
     member.stop().await;
 }
 
@@ -94,13 +154,32 @@ async fn the_owner_of_a_claim_gets_no_signed_token_without_the_rights_to_its_key
 async fn readers_and_holders_of_permits_get_no_token_of_a_lock_with_the_same_name() {
     let member = Member::start().await;
     let client = member.client;
-    client.post("/v1/ns/-/locks/job/claims", r#"{"ttl":"1m"}"#).await.expect(201);
-    client.put("/v1/ns/-/semaphores/job", r#"{"limit":1}"#).await.expect(201);
+    client
+        .post("/v1/ns/-/locks/job/claims", r#"{"ttl":"1m"}"#)
+        .await
+        .expect(201);
+    client
+        .put("/v1/ns/-/semaphores/job", r#"{"limit":1}"#)
+        .await
+        .expect(201);
     for (kind, request, field, name) in [
-        ("semaphores", r#"{"ttl":"1m"}"#, "semaphore", "/-/semaphores/job"),
-        ("rw-locks", r#"{"ttl":"1m","mode":"shared"}"#, "rw_lock", "job"),
+        (
+            "semaphores",
+            r#"{"ttl":"1m"}"#,
+            "semaphore",
+            "/-/semaphores/job",
+        ),
+        (
+            "rw-locks",
+            r#"{"ttl":"1m","mode":"shared"}"#,
+            "rw_lock",
+            "job",
+        ),
     ] {
-        let held = client.post(&format!("/v1/ns/-/{kind}/job/claims"), request).await.expect(201);
+        let held = client
+            .post(&format!("/v1/ns/-/{kind}/job/claims"), request)
+            .await
+            .expect(201);
         let claims = verified(client, &held["token_jws"]).await;
         assert_eq!((claims.get("lock"), &claims[field]), (None, &json!(name)));
     }

@@ -17,7 +17,9 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use jwt::{Algorithm, EncodingKey, Header, encode};
 use model::{Access, AuthCommand, Identity, KeyRange, Limits, Permission, ROOT};
-use node::{AutoCompaction, ClusterState, Config, Handle, InitialCluster, LoginPriority, Node, PeerListen};
+use node::{
+    AutoCompaction, ClusterState, Config, Handle, InitialCluster, LoginPriority, Node, PeerListen,
+};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use serde_json::{Value, json};
@@ -39,8 +41,12 @@ const PEER_URL: &str = "http://localhost:2380";
 
 /// Options of the server, with a key for secrets and one for fencing tokens.
 fn options() -> Options {
-    let key = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new()).expect("a key");
-    let key = format!("-----BEGIN PRIVATE KEY-----\n{}\n-----END PRIVATE KEY-----", STANDARD.encode(key));
+    let key = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new())
+        .expect("a key");
+    let key = format!(
+        "-----BEGIN PRIVATE KEY-----\n{}\n-----END PRIVATE KEY-----",
+        STANDARD.encode(key)
+    );
     Options {
         config_secret_key: Some(SecretKey::new([7; 32])),
         fencing_keys: Some(FencingKeys::from_pem(&key, &[]).expect("a key that signs")),
@@ -96,15 +102,27 @@ impl Member {
             may_vote: true,
             auto_membership: true,
             upkeep: node::Upkeep::default(),
-            auth: node::AuthConfig { bcrypt_cost: "4".parse().expect("a cost"), ..Default::default() },
+            auth: node::AuthConfig {
+                bcrypt_cost: "4".parse().expect("a cost"),
+                ..Default::default()
+            },
         };
         let node = Node::start(config).await.expect("a member");
         node.announced().await;
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let client = Client { address: listener.local_addr().expect("an address") };
+        let client = Client {
+            address: listener.local_addr().expect("an address"),
+        };
         let (stop, stopping) = latest::channel(false);
-        let serving = tokio::spawn(Server::new(node.handle(), options, rest::router).run(listener, stopping));
-        Self { client, node, stop, serving, data }
+        let serving =
+            tokio::spawn(Server::new(node.handle(), options, rest::router).run(listener, stopping));
+        Self {
+            client,
+            node,
+            stop,
+            serving,
+            data,
+        }
     }
 
     /// Direct access to the member, without HTTP.
@@ -116,10 +134,14 @@ impl Member {
         self.stop.send_replace(true);
     }
 
-    /// Stops the server, then the member. The data directory exists until the returned value is dropped.
+    /// Stops the server, then the member. The data directory exists until the returned value is
+    /// dropped.
     pub(crate) async fn stop(self) -> TempDir {
         self.begin_to_stop();
-        timeout(PATIENCE, self.serving).await.expect("the port ends").expect("without a panic");
+        timeout(PATIENCE, self.serving)
+            .await
+            .expect("the port ends")
+            .expect("without a panic");
         self.node.stop().await.expect("the member ends well");
         self.data
     }
@@ -147,14 +169,20 @@ impl Answer {
 
     /// The value of a header; empty if it is missing.
     pub(crate) fn header(&self, name: &str) -> &str {
-        self.headers.get(name).map_or("", |value| value.to_str().expect("a header of text"))
+        self.headers
+            .get(name)
+            .map_or("", |value| value.to_str().expect("a header of text"))
     }
 
     /// The document, if the status is the expected one.
     #[track_caller]
     pub(crate) fn expect(&self, status: u16) -> Value {
         assert_eq!(self.status, status, "{self:?}");
-        if self.body.is_empty() { Value::Null } else { self.json() }
+        if self.body.is_empty() {
+            Value::Null
+        } else {
+            self.json()
+        }
     }
 
     /// The document of a problem. Checks that it is complete and of the expected kind.
@@ -182,12 +210,24 @@ impl Client {
 
     /// Sends a document.
     pub(crate) async fn put(self, path: &str, document: &str) -> Answer {
-        self.call(Method::PUT, path, &[("content-type", "application/json")], document.to_owned()).await
+        self.call(
+            Method::PUT,
+            path,
+            &[("content-type", "application/json")],
+            document.to_owned(),
+        )
+        .await
     }
 
     /// Sends a document.
     pub(crate) async fn post(self, path: &str, document: &str) -> Answer {
-        self.call(Method::POST, path, &[("content-type", "application/json")], document.to_owned()).await
+        self.call(
+            Method::POST,
+            path,
+            &[("content-type", "application/json")],
+            document.to_owned(),
+        )
+        .await
     }
 
     pub(crate) async fn call(
@@ -198,7 +238,10 @@ impl Client {
         body: impl Into<Bytes>,
     ) -> Answer {
         let answer = self.ask(method, path, headers, body).await;
-        assert!(!answer.header("request-id").is_empty() && !answer.header("revision").is_empty(), "{answer:?}");
+        assert!(
+            !answer.header("request-id").is_empty() && !answer.header("revision").is_empty(),
+            "{answer:?}"
+        );
         answer
     }
 
@@ -211,29 +254,54 @@ impl Client {
         body: impl Into<Bytes>,
     ) -> Answer {
         let mut connections = JoinSet::new();
-        let response = self.send(&mut connections, method, path, headers, body.into()).await;
-        let (status, headers) = (response.status().as_u16(), response.headers().clone());
-        let body = timeout(PATIENCE, response.into_body().collect()).await.expect("the body ends").expect("whole");
-        Answer { status, headers, body: body.to_bytes() }
+        let response = self
+            .send(&mut connections, method, path, headers, body.into())
+            .await;
+        let status = response.status().as_u16();
+        let headers = response.headers().clone();
+        let body = timeout(PATIENCE, response.into_body().collect())
+            .await
+            .expect("the body ends")
+            .expect("whole");
+        Answer {
+            status,
+            headers,
+            body: body.to_bytes(),
+        }
     }
 
     /// Opens an event stream.
-    pub(crate) async fn events(self, method: Method, path: &str, headers: &[(&str, &str)]) -> Events {
+    pub(crate) async fn events(
+        self,
+        method: Method,
+        path: &str,
+        headers: &[(&str, &str)],
+    ) -> Events {
         let mut connections = JoinSet::new();
-        let response = self.send(&mut connections, method, path, headers, Bytes::new()).await;
+        let response = self
+            .send(&mut connections, method, path, headers, Bytes::new())
+            .await;
         assert_eq!(response.status().as_u16(), 200, "{path}");
         let headers = response.headers().clone();
-        Events { headers, body: response.into_body(), buffer: BytesMut::new(), _connections: connections }
+        Events {
+            headers,
+            body: response.into_body(),
+            buffer: BytesMut::new(),
+            _connections: connections,
+        }
     }
 
     /// Watches keys.
     pub(crate) async fn watch(self, query: &str, headers: &[(&str, &str)]) -> Events {
-        self.events(Method::GET, &format!("/v1/watch?{query}"), headers).await
+        self.events(Method::GET, &format!("/v1/watch?{query}"), headers)
+            .await
     }
 
     /// Opens a plain TCP connection.
     pub(crate) async fn connect(self) -> TcpStream {
-        TcpStream::connect(self.address).await.expect("a connection")
+        TcpStream::connect(self.address)
+            .await
+            .expect("a connection")
     }
 
     /// Sends a request. The connection closes when `connections` is dropped.
@@ -251,17 +319,26 @@ impl Client {
             // The requests show how the connection ended.
             let _ = connection.await;
         });
-        let mut request = Request::builder().method(method).uri(path).header("host", "member");
+        let mut request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header("host", "member");
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
         let request = request.body(Full::new(body)).expect("a request");
-        timeout(PATIENCE, sender.send_request(request)).await.expect("an answer comes").expect("an answer")
+        timeout(PATIENCE, sender.send_request(request))
+            .await
+            .expect("an answer comes")
+            .expect("an answer")
     }
 
     /// Opens a session that outlives the test; returns its id.
     pub(crate) async fn session(self) -> String {
-        let opened = self.post("/v1/sessions", r#"{"ttl":"5m"}"#).await.expect(201);
+        let opened = self
+            .post("/v1/sessions", r#"{"ttl":"5m"}"#)
+            .await
+            .expect(201);
         opened["id"].as_str().expect("a text").to_owned()
     }
 
@@ -273,7 +350,10 @@ impl Client {
             if state["waiting"] == waiting {
                 return;
             }
-            assert!(Instant::now() < deadline, "{waiting} shall wait, but: {state}");
+            assert!(
+                Instant::now() < deadline,
+                "{waiting} shall wait, but: {state}"
+            );
         }
     }
 }
@@ -301,12 +381,18 @@ impl Events {
         loop {
             let block = self.block("\n\n").await.expect("the stream goes on");
             let field = |name: &str| {
-                let lines = block.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+                let lines = block
+                    .lines()
+                    .filter_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
                 lines.collect::<Vec<_>>().join("\n")
             };
             if !field("event").is_empty() {
                 let data = serde_json::from_str(&field("data")).expect("JSON");
-                return Event { id: field("id"), name: field("event"), data };
+                return Event {
+                    id: field("id"),
+                    name: field("event"),
+                    data,
+                };
             }
         }
     }
@@ -331,12 +417,17 @@ impl Events {
     /// The text before the next `end`; `None` at the end of the stream.
     async fn block(&mut self, end: &str) -> Option<String> {
         loop {
-            let found = self.buffer.windows(end.len()).position(|window| window == end.as_bytes());
+            let found = self
+                .buffer
+                .windows(end.len())
+                .position(|window| window == end.as_bytes());
             if let Some(at) = found {
                 let block = self.buffer.split_to(at + end.len());
                 return Some(String::from_utf8(block[..at].to_vec()).expect("text"));
             }
-            let frame = timeout(PATIENCE, self.body.frame()).await.expect("something comes")?;
+            let frame = timeout(PATIENCE, self.body.frame())
+                .await
+                .expect("something comes")?;
             self.buffer.extend_from_slice(frame.ok()?.data_ref()?);
         }
     }
@@ -345,64 +436,130 @@ impl Events {
 /// Parses a duration in an answer, in seconds.
 #[track_caller]
 pub(crate) fn seconds(duration: &Value) -> f64 {
-    let seconds = duration.as_str().and_then(|text| text.strip_suffix('s')?.parse().ok());
+    let seconds = duration
+        .as_str()
+        .and_then(|text| text.strip_suffix('s')?.parse().ok());
     seconds.unwrap_or_else(|| panic!("{duration} is no duration"))
 }
 
 /// Waits for the result of a task.
 pub(crate) async fn joined<T>(task: JoinHandle<T>) -> T {
-    timeout(PATIENCE, task).await.expect("the task ends").expect("without a panic")
+    timeout(PATIENCE, task)
+        .await
+        .expect("the task ends")
+        .expect("without a panic")
 }
 
-/// Polls a request only until it has written a key below `prefix`. Like a request at a member that is behind, it then sees all later changes at once.
-pub(crate) async fn until_written(handle: &Handle, prefix: &str, mut request: Pin<&mut impl Future>) {
-    let (range, deadline) = (KeyRange::prefix(Bytes::copy_from_slice(prefix.as_bytes())), Instant::now() + PATIENCE);
-    let count = async || handle.count(&Identity::cluster(), range.clone()).await.expect("a count").0;
+/// Polls a request only until it has written a key below `prefix`. Like a request at a member that
+/// is behind, it then sees all later changes at once.
+pub(crate) async fn until_written(
+    handle: &Handle,
+    prefix: &str,
+    mut request: Pin<&mut impl Future>,
+) {
+    let range = KeyRange::prefix(Bytes::copy_from_slice(prefix.as_bytes()));
+    let deadline = Instant::now() + PATIENCE;
+    let count = async || {
+        handle
+            .count(&Identity::cluster(), range.clone())
+            .await
+            .expect("a count")
+            .0
+    };
     let before = count().await;
     while count().await == before {
-        assert!(request.as_mut().now_or_never().is_none() && Instant::now() < deadline, "no key below {prefix}");
+        assert!(
+            request.as_mut().now_or_never().is_none() && Instant::now() < deadline,
+            "no key below {prefix}"
+        );
         tokio::task::yield_now().await;
     }
 }
 
-/// A member with authentication on, which trusts these issuers. The passwords of its users are their names: `svc` may
-/// write in `/default/`, `reader` may read there, `alice` may write in `/alice/`, and `nobody` has no permission.
+/// A member with authentication on, which trusts these issuers. The passwords of its users are
+/// their names: `svc` may write in `/default/`, `reader` may read there, `alice` may write in
+/// `/alice/`, and `nobody` has no permission.
 pub(crate) async fn secured(access_tokens: Option<AccessTokens>) -> Member {
-    let member = Member::start_with(Options { access_tokens, ..options() }).await;
+    let member = Member::start_with(Options {
+        access_tokens,
+        ..options()
+    })
+    .await;
     let handle = member.handle();
-    let change = async |command| handle.auth().change(Identity::default(), command).await.map(drop).expect("allowed");
+    let change = async |command| {
+        handle
+            .auth()
+            .change(Identity::default(), command)
+            .await
+            .map(drop)
+            .expect("allowed")
+    };
     for (name, access, prefix) in [
         ("svc", Some(Access::ReadWrite), "/default/"),
         ("reader", Some(Access::Read), "/default/"),
         ("alice", Some(Access::ReadWrite), "/alice/"),
         ("nobody", None, ""),
     ] {
-        let password = handle.auth().hash_password(name.to_owned()).await.expect("a hash");
-        change(AuthCommand::UserAdd { name: name.to_owned(), password: Some(password) }).await;
+        let password = handle
+            .auth()
+            .hash_password(name.to_owned())
+            .await
+            .expect("a hash");
+        change(AuthCommand::UserAdd {
+            name: name.to_owned(),
+            password: Some(password),
+        })
+        .await;
         if let Some(access) = access {
             let role = || name.to_owned();
             change(AuthCommand::RoleAdd { name: role() }).await;
-            let permission = Permission { access, range: KeyRange::prefix(prefix.into()) };
-            change(AuthCommand::RoleGrantPermission { role: role(), permission }).await;
-            change(AuthCommand::UserGrantRole { user: name.to_owned(), role: role() }).await;
+            let permission = Permission {
+                access,
+                range: KeyRange::prefix(prefix.into()),
+            };
+            change(AuthCommand::RoleGrantPermission {
+                role: role(),
+                permission,
+            })
+            .await;
+            change(AuthCommand::UserGrantRole {
+                user: name.to_owned(),
+                role: role(),
+            })
+            .await;
         }
     }
-    change(AuthCommand::UserAdd { name: ROOT.to_owned(), password: None }).await;
-    change(AuthCommand::UserGrantRole { user: ROOT.to_owned(), role: ROOT.to_owned() }).await;
+    change(AuthCommand::UserAdd {
+        name: ROOT.to_owned(),
+        password: None,
+    })
+    .await;
+    change(AuthCommand::UserGrantRole {
+        user: ROOT.to_owned(),
+        role: ROOT.to_owned(),
+    })
+    .await;
     change(AuthCommand::Enable).await;
     member
 }
 
 /// The `Authorization` header of a user of [`secured`].
 pub(crate) async fn log_in(member: &Member, name: &str) -> String {
-    let (user, password) = (name.to_owned(), name.to_owned());
-    let (_, token) = member.handle().auth().authenticate(user, password, LoginPriority::High).await.expect("a token");
+    let user = name.to_owned();
+    let password = name.to_owned();
+    let (_, token) = member
+        .handle()
+        .auth()
+        .authenticate(user, password, LoginPriority::High)
+        .await
+        .expect("a token");
     format!("Bearer {token}")
 }
 
 const ISSUER: &str = "https://login.example";
 
-/// An external issuer of access tokens for one namespace, and the files that make a member trust it.
+/// An external issuer of access tokens for one namespace, and the files that make a member trust
+/// it.
 pub(crate) struct Issuer {
     namespace: &'static str,
     key: EncodingKey,
@@ -413,34 +570,57 @@ impl Issuer {
     pub(crate) fn of(namespace: &'static str) -> Self {
         let files = tempfile::tempdir().expect("a directory");
         let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
-        let key = EncodingKey::from_ec_pem(pair.serialize_pem().as_bytes()).expect("a key to sign with");
+        let key =
+            EncodingKey::from_ec_pem(pair.serialize_pem().as_bytes()).expect("a key to sign with");
         let jwk = jwt::jwk::public_half(&key, Algorithm::ES256).expect("its public half");
         let jwks = files.path().join("jwks.json");
         std::fs::write(&jwks, json!({"keys": [jwk]}).to_string()).expect("written");
         let issuers = json!([{"issuer": ISSUER, "audiences": ["quorate"], "jwks_file": jwks}]);
         std::fs::write(files.path().join("issuers.json"), issuers.to_string()).expect("written");
-        Self { namespace, key, files }
+        Self {
+            namespace,
+            key,
+            files,
+        }
     }
 
     pub(crate) fn believed(&self) -> Option<AccessTokens> {
-        Some(AccessTokens::of_file(&self.files.path().join("issuers.json")).expect("a list of issuers"))
+        Some(
+            AccessTokens::of_file(&self.files.path().join("issuers.json"))
+                .expect("a list of issuers"),
+        )
     }
 
-    /// The `Authorization` header of the subject: a token that expires in `seconds`, for everything in the namespace
-    /// that `scope` allows.
+    /// The `Authorization` header of the subject: a token that expires in `seconds`, for everything
+    /// in the namespace that `scope` allows.
     pub(crate) fn token_for(&self, subject: &str, scope: &str, seconds: i64) -> String {
         self.token_in(&json!({"ns": self.namespace}), subject, scope, seconds)
     }
 
     /// The same for one entry of `coord`.
-    pub(crate) fn token_in(&self, place: &Value, subject: &str, scope: &str, seconds: i64) -> String {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
+    pub(crate) fn token_in(
+        &self,
+        place: &Value,
+        subject: &str,
+        scope: &str,
+        seconds: i64,
+    ) -> String {
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .expect("after 1970")
+            .as_secs();
         let claims = json!({
             "iss": ISSUER, "sub": subject, "aud": "quorate", "exp": now.saturating_add_signed(seconds), "scope": scope,
             "coord": [place],
         });
-        let head = Header { typ: Some("at+jwt".to_owned()), ..Header::new(Algorithm::ES256) };
-        format!("Bearer {}", encode(&head, &claims, &self.key).expect("a token"))
+        let head = Header {
+            typ: Some("at+jwt".to_owned()),
+            ..Header::new(Algorithm::ES256)
+        };
+        format!(
+            "Bearer {}",
+            encode(&head, &claims, &self.key).expect("a token")
+        )
     }
 
     pub(crate) fn token(&self, subject: &str, scope: &str) -> String {

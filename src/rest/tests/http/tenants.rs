@@ -1,7 +1,9 @@
 //! Users of the cluster and the sessions of other tenants.
 
 use http::Method;
-use model::{Access, AuthCommand, Identity, KeyRange, LeaseId, Permission, PutRequest, ROOT, Rejection};
+use model::{
+    Access, AuthCommand, Identity, KeyRange, LeaseId, Permission, PutRequest, ROOT, Rejection,
+};
 use serde_json::{Value, json};
 
 use crate::support::{Answer, Client, Issuer, Member, log_in, seconds, secured};
@@ -15,18 +17,33 @@ pub(crate) struct User {
 
 impl User {
     pub(crate) async fn of(member: &Member, name: &str) -> Self {
-        Self { client: member.client, token: log_in(member, name).await }
+        Self {
+            client: member.client,
+            token: log_in(member, name).await,
+        }
     }
 
     /// A client with this `Authorization` header.
     pub(crate) const fn with(member: &Member, token: String) -> Self {
-        Self { client: member.client, token }
+        Self {
+            client: member.client,
+            token,
+        }
     }
 
     pub(crate) async fn call(&self, method: Method, path: &str, document: &str) -> Answer {
-        let headers = [("authorization", self.token.as_str()), ("content-type", "application/json")];
-        let headers = if document.is_empty() { &headers[..1] } else { &headers[..] };
-        self.client.ask(method, path, headers, document.to_owned()).await
+        let headers = [
+            ("authorization", self.token.as_str()),
+            ("content-type", "application/json"),
+        ];
+        let headers = if document.is_empty() {
+            &headers[..1]
+        } else {
+            &headers[..]
+        };
+        self.client
+            .ask(method, path, headers, document.to_owned())
+            .await
     }
 }
 
@@ -34,14 +51,31 @@ impl User {
 #[tokio::test]
 async fn each_tenant_pays_for_the_releases_that_it_holds() {
     let member = secured(None).await;
-    let (handle, set) = (member.handle(), "/v1/configs/shop/prod");
-    let (svc, reader) = (User::of(&member, "svc").await, User::of(&member, "reader").await);
-    svc.call(Method::POST, &format!("{set}/releases"), r#"{"changes":{"a":"1"}}"#).await.expect(201);
+    let handle = member.handle();
+    let set = "/v1/configs/shop/prod";
+    let svc = User::of(&member, "svc").await;
+    let reader = User::of(&member, "reader").await;
+    svc.call(
+        Method::POST,
+        &format!("{set}/releases"),
+        r#"{"changes":{"a":"1"}}"#,
+    )
+    .await
+    .expect(201);
     let headers = [("authorization", svc.token.as_str())];
-    let mut events = member.client.events(Method::GET, &format!("{set}/events"), &headers).await;
+    let mut events = member
+        .client
+        .events(Method::GET, &format!("{set}/events"), &headers)
+        .await;
     events.expect("snapshot").await;
-    let identity = handle.auth().identify(reader.token.strip_prefix("Bearer ")).await.expect("a user");
-    let all = handle.reserve_followed(&identity, b"default", 1 << 30).expect("the first reservation");
+    let identity = handle
+        .auth()
+        .identify(reader.token.strip_prefix("Bearer "))
+        .await
+        .expect("a user");
+    let all = handle
+        .reserve_followed(&identity, b"default", 1 << 30)
+        .expect("the first reservation");
     reader.call(Method::GET, set, "").await.expect(429);
     drop((all, handle));
     reader.call(Method::GET, set, "").await.expect(200);
@@ -52,12 +86,31 @@ async fn each_tenant_pays_for_the_releases_that_it_holds() {
 async fn an_admin_renews_another_clients_session_but_does_not_change_its_ttl() {
     let issuer = crate::support::Issuer::of("default");
     let member = secured(issuer.believed()).await;
-    let (svc, admin) = (User::of(&member, "svc").await, User::with(&member, issuer.token("admin", "locks:admin")));
-    let session = svc.call(Method::POST, "/v1/sessions", r#"{"ttl":"600s"}"#).await.expect(201);
-    let path = format!("/v1/sessions/{}/keepalive", session["id"].as_str().expect("an id"));
-    let refused = admin.call(Method::POST, &path, r#"{"ttl":"2s"}"#).await.problem(403, "permission-denied");
-    assert!(refused["detail"].as_str().expect("a text").ends_with("can change its TTL"), "{refused}");
-    assert_eq!(admin.call(Method::POST, &path, "").await.expect(200)["ttl"], "600s");
+    let svc = User::of(&member, "svc").await;
+    let admin = User::with(&member, issuer.token("admin", "locks:admin"));
+    let session = svc
+        .call(Method::POST, "/v1/sessions", r#"{"ttl":"600s"}"#)
+        .await
+        .expect(201);
+    let path = format!(
+        "/v1/sessions/{}/keepalive",
+        session["id"].as_str().expect("an id")
+    );
+    let refused = admin
+        .call(Method::POST, &path, r#"{"ttl":"2s"}"#)
+        .await
+        .problem(403, "permission-denied");
+    assert!(
+        refused["detail"]
+            .as_str()
+            .expect("a text")
+            .ends_with("can change its TTL"),
+        "{refused}"
+    );
+    assert_eq!(
+        admin.call(Method::POST, &path, "").await.expect(200)["ttl"],
+        "600s"
+    );
     member.stop().await;
 }
 
@@ -65,13 +118,24 @@ async fn an_admin_renews_another_clients_session_but_does_not_change_its_ttl() {
 async fn a_keepalive_charges_another_clients_session_to_its_sender() {
     let issuer = crate::support::Issuer::of("default");
     let member = secured(issuer.believed()).await;
-    let (svc, owner) = (User::of(&member, "svc").await, User::with(&member, issuer.token("owner", "locks:acquire")));
-    let session = owner.call(Method::POST, "/v1/sessions", r#"{"ttl":"600s"}"#).await.expect(201);
-    let (id, handle) = (session["id"].as_str().expect("an id"), member.handle());
+    let svc = User::of(&member, "svc").await;
+    let owner = User::with(&member, issuer.token("owner", "locks:acquire"));
+    let session = owner
+        .call(Method::POST, "/v1/sessions", r#"{"ttl":"600s"}"#)
+        .await
+        .expect(201);
+    let id = session["id"].as_str().expect("an id");
+    let handle = member.handle();
     let lease = model::LeaseId::new(i64::from_str_radix(id, 16).expect("a number"));
-    let identity = handle.auth().identify(svc.token.strip_prefix("Bearer ")).await.expect("a user");
+    let identity = handle
+        .auth()
+        .identify(svc.token.strip_prefix("Bearer "))
+        .await
+        .expect("a user");
     assert!(handle.leases().needs_charge(&identity, lease));
-    svc.call(Method::POST, &format!("/v1/sessions/{id}/keepalive"), "").await.expect(200);
+    svc.call(Method::POST, &format!("/v1/sessions/{id}/keepalive"), "")
+        .await
+        .expect(200);
     assert!(!handle.leases().needs_charge(&identity, lease));
     drop(handle);
     member.stop().await;
@@ -81,7 +145,10 @@ async fn a_keepalive_charges_another_clients_session_to_its_sender() {
 async fn a_session_is_used_renewed_followed_and_ended_by_its_tenant_alone() {
     let member = secured(None).await;
     let svc = User::of(&member, "svc").await;
-    let claimed = svc.call(Method::POST, "/v1/locks/pay/claims", r#"{"ttl":"10m"}"#).await.expect(201);
+    let claimed = svc
+        .call(Method::POST, "/v1/locks/pay/claims", r#"{"ttl":"10m"}"#)
+        .await
+        .expect(201);
     let session = claimed["session"].as_str().expect("a session").to_owned();
     let ids = format!(r#"{{"ids":["{session}"]}}"#);
     let renew_many = async |user: &User, path: &str| -> Value {
@@ -98,27 +165,59 @@ async fn a_session_is_used_renewed_followed_and_ended_by_its_tenant_alone() {
     for name in ["reader", "alice", "nobody"] {
         let user = User::of(&member, name).await;
         for (method, path, document) in &operations {
-            let answer = user.call(method.clone(), &format!("/v1{path}"), document).await;
+            let answer = user
+                .call(method.clone(), &format!("/v1{path}"), document)
+                .await;
             assert_eq!(answer.status, 403, "{name} {method} {path}: {answer:?}");
         }
-        assert_eq!(renew_many(&user, "/v1/sessions:keepalive").await, "not-found", "{name}");
+        assert_eq!(
+            renew_many(&user, "/v1/sessions:keepalive").await,
+            "not-found",
+            "{name}"
+        );
     }
     // In her own namespace this session does not exist.
     let alice = User::of(&member, "alice").await;
-    for (method, path) in
-        [(Method::POST, "/keepalive"), (Method::GET, "/events"), (Method::DELETE, ""), (Method::GET, "")]
-    {
+    for (method, path) in [
+        (Method::POST, "/keepalive"),
+        (Method::GET, "/events"),
+        (Method::DELETE, ""),
+        (Method::GET, ""),
+    ] {
         let path = format!("/v1/ns/alice/sessions/{session}{path}");
-        alice.call(method, &path, "").await.problem(404, "session-not-found");
+        alice
+            .call(method, &path, "")
+            .await
+            .problem(404, "session-not-found");
     }
-    assert_eq!(renew_many(&alice, "/v1/ns/alice/sessions:keepalive").await, "not-found");
-    let state = svc.call(Method::GET, &format!("/v1/sessions/{session}"), "").await.expect(200);
-    assert!(seconds(&state["expires_in"]) > 60.0, "its TTL is unchanged: {state}");
-    assert_eq!(svc.call(Method::GET, "/v1/locks/pay", "").await.expect(200)["state"], "held");
+    assert_eq!(
+        renew_many(&alice, "/v1/ns/alice/sessions:keepalive").await,
+        "not-found"
+    );
+    let state = svc
+        .call(Method::GET, &format!("/v1/sessions/{session}"), "")
+        .await
+        .expect(200);
+    assert!(
+        seconds(&state["expires_in"]) > 60.0,
+        "its TTL is unchanged: {state}"
+    );
+    assert_eq!(
+        svc.call(Method::GET, "/v1/locks/pay", "").await.expect(200)["state"],
+        "held"
+    );
     // Every user who may write the session's keys may use it.
     assert_eq!(renew_many(&svc, "/v1/sessions:keepalive").await, "alive");
-    svc.call(Method::POST, &format!("/v1/sessions/{session}/keepalive"), "").await.expect(200);
-    svc.call(Method::DELETE, &format!("/v1/sessions/{session}"), "").await.expect(204);
+    svc.call(
+        Method::POST,
+        &format!("/v1/sessions/{session}/keepalive"),
+        "",
+    )
+    .await
+    .expect(200);
+    svc.call(Method::DELETE, &format!("/v1/sessions/{session}"), "")
+        .await
+        .expect(204);
     member.stop().await;
 }
 
@@ -130,39 +229,75 @@ async fn a_session_stays_ended_when_another_client_takes_its_id() {
     let other = User::with(&member, issuer.token("other", "locks:acquire"));
     let ttl = r#"{"ttl":"10m"}"#;
     let claim_once = async || {
-        let headers =
-            [("authorization", svc.token.as_str()), ("content-type", "application/json"), ("idempotency-key", "once")];
-        member.client.ask(Method::POST, "/v1/locks/pay/claims", &headers, ttl).await
+        let headers = [
+            ("authorization", svc.token.as_str()),
+            ("content-type", "application/json"),
+            ("idempotency-key", "once"),
+        ];
+        member
+            .client
+            .ask(Method::POST, "/v1/locks/pay/claims", &headers, ttl)
+            .await
     };
-    let id = claim_once().await.expect(201)["session"].as_str().expect("a session").to_owned();
-    let (session, claim) = (format!("/v1/sessions/{id}"), format!("/v1/locks/pay/claims/{id}"));
+    let id = claim_once().await.expect(201)["session"]
+        .as_str()
+        .expect("a session")
+        .to_owned();
+    let session = format!("/v1/sessions/{id}");
+    let claim = format!("/v1/locks/pay/claims/{id}");
     svc.call(Method::DELETE, &session, "").await.expect(204);
     other.call(Method::PUT, &session, ttl).await.expect(201);
     other.call(Method::PUT, &claim, "{}").await.expect(201);
 
     claim_once().await.problem(409, "claim-lost");
-    svc.call(Method::PUT, &session, ttl).await.problem(409, "session-conflict");
+    svc.call(Method::PUT, &session, ttl)
+        .await
+        .problem(409, "session-conflict");
     for (method, path, document) in [
         (Method::POST, format!("{session}/keepalive"), ""),
-        (Method::POST, format!("{session}/keepalive"), r#"{"ttl":"1h"}"#),
+        (
+            Method::POST,
+            format!("{session}/keepalive"),
+            r#"{"ttl":"1h"}"#,
+        ),
         (Method::GET, format!("{session}/events"), ""),
         (Method::PUT, claim.clone(), "{}"),
         (Method::PUT, format!("/v1/groups/g/members/{id}"), "{}"),
-        (Method::PUT, format!("/v1/kv/%2Fdefault%2Fk?session={id}"), "1"),
+        (
+            Method::PUT,
+            format!("/v1/kv/%2Fdefault%2Fk?session={id}"),
+            "1",
+        ),
     ] {
-        svc.call(method, &path, document).await.problem(404, "session-not-found");
+        svc.call(method, &path, document)
+            .await
+            .problem(404, "session-not-found");
     }
-    let batch = svc.call(Method::POST, "/v1/sessions:keepalive", &json!({"ids": [id]}).to_string()).await;
+    let batch = svc
+        .call(
+            Method::POST,
+            "/v1/sessions:keepalive",
+            &json!({"ids": [id]}).to_string(),
+        )
+        .await;
     assert_eq!(batch.expect(200)["results"][0]["state"], "not-found");
     // An error would end the stream in which a client of etcd renews its other leases too.
-    let (handle, lease) = (member.handle(), LeaseId::new(i64::from_str_radix(&id, 16).expect("an id")));
+    let handle = member.handle();
+    let lease = LeaseId::new(i64::from_str_radix(&id, 16).expect("an id"));
     for name in ["svc", "alice", ROOT] {
         let user = Identity::of_user(name.to_owned(), handle.auth().current().revision());
-        assert_eq!(handle.leases().keep_alive_for(&user, lease).await, Ok(None), "{name}");
+        assert_eq!(
+            handle.leases().keep_alive_for(&user, lease).await,
+            Ok(None),
+            "{name}"
+        );
     }
 
     other.call(Method::PUT, &session, ttl).await.expect(200);
-    other.call(Method::POST, &format!("{session}/keepalive"), "").await.expect(200);
+    other
+        .call(Method::POST, &format!("{session}/keepalive"), "")
+        .await
+        .expect(200);
     svc.call(Method::GET, &session, "").await.expect(200);
     svc.call(Method::DELETE, &claim, "").await.expect(204);
     svc.call(Method::DELETE, &session, "").await.expect(204);
@@ -176,18 +311,31 @@ async fn a_client_does_not_mistake_the_claim_of_a_session_with_its_former_id_for
     let issuer = Issuer::of("default");
     let member = secured(issuer.believed()).await;
     let svc = User::of(&member, "svc").await;
-    let other = User::with(&member, issuer.token("other", "locks:acquire elections:acquire"));
-    other.call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#).await.expect(201);
+    let other = User::with(
+        &member,
+        issuer.token("other", "locks:acquire elections:acquire"),
+    );
+    other
+        .call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#)
+        .await
+        .expect(201);
     let claim = "/v1/rw-locks/pay/claims/1f";
-    for (path, document) in [(claim, r#"{"mode":"shared"}"#), ("/v1/elections/e/candidates/1f", r#"{"value":"a"}"#)] {
+    for (path, document) in [
+        (claim, r#"{"mode":"shared"}"#),
+        ("/v1/elections/e/candidates/1f", r#"{"value":"a"}"#),
+    ] {
         other.call(Method::PUT, path, document).await.expect(201);
         for path in [path.to_owned(), format!("{path}?wait=1s")] {
-            svc.call(Method::GET, &path, "").await.problem(404, "claim-not-found");
+            svc.call(Method::GET, &path, "")
+                .await
+                .problem(404, "claim-not-found");
             other.call(Method::GET, &path, "").await.expect(200);
         }
     }
     let upgrade = r#"{"mode":"exclusive"}"#;
-    svc.call(Method::PATCH, claim, upgrade).await.problem(404, "claim-not-found");
+    svc.call(Method::PATCH, claim, upgrade)
+        .await
+        .problem(404, "claim-not-found");
     other.call(Method::PATCH, claim, upgrade).await.expect(200);
     member.stop().await;
 }
@@ -197,15 +345,34 @@ async fn a_client_does_not_mistake_the_claim_of_a_session_with_its_former_id_for
 async fn a_request_that_changes_nothing_needs_the_permission_too() {
     let member = secured(None).await;
     let svc = User::of(&member, "svc").await;
-    let others =
-        [User::of(&member, "reader").await, User::of(&member, "alice").await, User::of(&member, "nobody").await];
+    let others = [
+        User::of(&member, "reader").await,
+        User::of(&member, "alice").await,
+        User::of(&member, "nobody").await,
+    ];
     for (method, path, document) in [
         (Method::PATCH, "configs/shop/prod/draft", "{}"),
-        (Method::PATCH, "configs/shop/prod/draft", r#"{"absent":null}"#),
+        (
+            Method::PATCH,
+            "configs/shop/prod/draft",
+            r#"{"absent":null}"#,
+        ),
         (Method::DELETE, "configs/shop/prod/draft", ""),
-        (Method::POST, "configs:import", r#"{"sets":[{"app":"shop","env":"prod"}]}"#),
-        (Method::POST, "configs/shop/prod/releases", r#"{"changes":{"a":1}}"#),
-        (Method::PUT, "configs/shop/prod/labels/live", r#"{"version":1}"#),
+        (
+            Method::POST,
+            "configs:import",
+            r#"{"sets":[{"app":"shop","env":"prod"}]}"#,
+        ),
+        (
+            Method::POST,
+            "configs/shop/prod/releases",
+            r#"{"changes":{"a":1}}"#,
+        ),
+        (
+            Method::PUT,
+            "configs/shop/prod/labels/live",
+            r#"{"version":1}"#,
+        ),
         (Method::PUT, "barriers/b", ""),
         (Method::PUT, "latches/l", r#"{"count":1}"#),
         (Method::PUT, "semaphores/s", r#"{"limit":1}"#),
@@ -214,17 +381,29 @@ async fn a_request_that_changes_nothing_needs_the_permission_too() {
     ] {
         let path = format!("/v1/{path}");
         let allowed = svc.call(method.clone(), &path, document).await;
-        assert!((200..300).contains(&allowed.status), "{method} {path}: {allowed:?}");
+        assert!(
+            (200..300).contains(&allowed.status),
+            "{method} {path}: {allowed:?}"
+        );
         for other in &others {
             let refused = other.call(method.clone(), &path, document).await;
-            assert_eq!(refused.status, 403, "{method} {path} {document}: {refused:?}");
+            assert_eq!(
+                refused.status, 403,
+                "{method} {path} {document}: {refused:?}"
+            );
         }
     }
     // A dry run needs only the permission to read.
     let dry_run = "/v1/configs/shop/prod/releases?dry_run=true";
     let [reader, alice, _] = &others;
-    assert_eq!(reader.call(Method::POST, dry_run, "{}").await.expect(200)["unchanged"], true);
-    alice.call(Method::POST, dry_run, "{}").await.problem(403, "permission-denied");
+    assert_eq!(
+        reader.call(Method::POST, dry_run, "{}").await.expect(200)["unchanged"],
+        true
+    );
+    alice
+        .call(Method::POST, dry_run, "{}")
+        .await
+        .problem(403, "permission-denied");
     member.stop().await;
 }
 
@@ -233,15 +412,28 @@ async fn a_refusal_names_the_lock_that_the_caller_may_not_read() {
     let issuer = Issuer::of("alice");
     let member = secured(issuer.believed()).await;
     let put = async |token: &str| {
-        let headers = [("authorization", token), ("if-lock", r#""pay";ns="default";token=1"#)];
-        member.client.call(Method::PUT, "/v1/kv/%2Falice%2Fkv%2Fa", &headers, "x").await
+        let headers = [
+            ("authorization", token),
+            ("if-lock", r#""pay";ns="default";token=1"#),
+        ];
+        member
+            .client
+            .call(Method::PUT, "/v1/kv/%2Falice%2Fkv%2Fa", &headers, "x")
+            .await
     };
-    let refused = put(&log_in(&member, "alice").await).await.problem(403, "permission-denied");
+    let refused = put(&log_in(&member, "alice").await)
+        .await
+        .problem(403, "permission-denied");
     let detail = refused["detail"].as_str().expect("a text");
     let needed = r#"read permission for keys that begin with "/default/locks/pay/", and for "/default/locks/pay""#;
     assert!(detail.ends_with(needed), "{detail}");
-    let refused = put(&issuer.token("a", "kv:write")).await.problem(403, "permission-denied");
-    assert_eq!(refused["missing"], json!({"scope": "locks:read", "keys": "/default/locks/pay"}));
+    let refused = put(&issuer.token("a", "kv:write"))
+        .await
+        .problem(403, "permission-denied");
+    assert_eq!(
+        refused["missing"],
+        json!({"scope": "locks:read", "keys": "/default/locks/pay"})
+    );
     member.stop().await;
 }
 
@@ -253,11 +445,25 @@ fn identity_of(member: &Member, name: &str) -> Identity {
 async fn the_record_of_a_lock_set_without_a_lease_is_no_claim() {
     let member = secured(None).await;
     let record = r#"{"keys":["/alice/locks/a/1"]}"#;
-    for (key, value) in [("/alice/locks/a/1", ""), ("/alice/_meta/lock-sets/x/1", record)] {
-        let put = PutRequest { key: key.into(), value: value.into(), ..Default::default() };
-        member.handle().put(identity_of(&member, "alice"), put).await.expect("her own key");
+    for (key, value) in [
+        ("/alice/locks/a/1", ""),
+        ("/alice/_meta/lock-sets/x/1", record),
+    ] {
+        let put = PutRequest {
+            key: key.into(),
+            value: value.into(),
+            ..Default::default()
+        };
+        member
+            .handle()
+            .put(identity_of(&member, "alice"), put)
+            .await
+            .expect("her own key");
     }
-    let read = User::of(&member, "alice").await.call(Method::GET, "/v1/ns/alice/lock-sets/x/claims/1", "").await;
+    let read = User::of(&member, "alice")
+        .await
+        .call(Method::GET, "/v1/ns/alice/lock-sets/x/claims/1", "")
+        .await;
     read.problem(404, "claim-not-found");
     member.stop().await;
 }
@@ -267,16 +473,34 @@ async fn no_answer_depends_on_the_size_of_a_line_that_the_caller_may_not_read() 
     let member = secured(None).await;
     let alice = identity_of(&member, "alice");
     let record = r#"{"keys":["/alice/locks/a/1","/default/locks/pay/1"]}"#;
-    for (key, value) in [("/alice/locks/a/1", ""), ("/alice/_meta/lock-sets/x/1", record)] {
-        let put = model::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
-        member.handle().put(alice.clone(), put).await.expect("her own key");
+    for (key, value) in [
+        ("/alice/locks/a/1", ""),
+        ("/alice/_meta/lock-sets/x/1", record),
+    ] {
+        let put = model::PutRequest {
+            key: key.into(),
+            value: value.into(),
+            ..Default::default()
+        };
+        member
+            .handle()
+            .put(alice.clone(), put)
+            .await
+            .expect("her own key");
     }
-    let read = User::of(&member, "alice").await.call(Method::GET, "/v1/ns/alice/lock-sets/x/claims/1", "").await;
+    let read = User::of(&member, "alice")
+        .await
+        .call(Method::GET, "/v1/ns/alice/lock-sets/x/claims/1", "")
+        .await;
     read.problem(403, "permission-denied");
     // Too many slashes get the same refusal as too many keys.
     for (namespace, is_checked) in [("alice", true), ("default", false)] {
         let line = format!("/{namespace}/{}", "a/".repeat(30)).into();
-        assert_eq!(member.handle().locks().check_line(&alice, &line).is_err(), is_checked, "{namespace}");
+        assert_eq!(
+            member.handle().locks().check_line(&alice, &line).is_err(),
+            is_checked,
+            "{namespace}"
+        );
     }
     member.stop().await;
 }
@@ -284,15 +508,37 @@ async fn no_answer_depends_on_the_size_of_a_line_that_the_caller_may_not_read() 
 #[tokio::test]
 async fn a_client_without_the_rights_does_not_learn_whether_a_session_exists() {
     let member = secured(None).await;
-    let (svc, alice) = (User::of(&member, "svc").await, User::of(&member, "alice").await);
-    svc.call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#).await.expect(201);
-    for path in ["/v1/sessions/1f", "/v1/sessions/2f", "/v1/ns/other/sessions/1f"] {
-        alice.call(Method::DELETE, path, "").await.problem(403, "permission-denied");
+    let svc = User::of(&member, "svc").await;
+    let alice = User::of(&member, "alice").await;
+    svc.call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#)
+        .await
+        .expect(201);
+    for path in [
+        "/v1/sessions/1f",
+        "/v1/sessions/2f",
+        "/v1/ns/other/sessions/1f",
+    ] {
+        alice
+            .call(Method::DELETE, path, "")
+            .await
+            .problem(403, "permission-denied");
     }
-    let (handle, lease) = (member.handle(), Some(LeaseId::new(0x1f)));
-    let opened =
-        handle.sessions().open(identity_of(&member, "alice"), lease, 60, "/default/_sessions/".into(), "".into()).await;
-    assert_eq!(opened.err(), Some(model::Rejection::PermissionDenied.into()));
+    let handle = member.handle();
+    let lease = Some(LeaseId::new(0x1f));
+    let opened = handle
+        .sessions()
+        .open(
+            identity_of(&member, "alice"),
+            lease,
+            60,
+            "/default/_sessions/".into(),
+            "".into(),
+        )
+        .await;
+    assert_eq!(
+        opened.err(),
+        Some(model::Rejection::PermissionDenied.into())
+    );
     drop(handle);
     member.stop().await;
 }
@@ -301,11 +547,24 @@ async fn a_client_without_the_rights_does_not_learn_whether_a_session_exists() {
 async fn a_client_that_may_write_nothing_cannot_use_a_lease_without_an_owner() {
     let member = secured(None).await;
     let handle = member.handle();
-    let lease = handle.leases().grant(Identity::cluster(), LeaseId::NONE, 600).await.expect("a lease").1;
+    let lease = handle
+        .leases()
+        .grant(Identity::cluster(), LeaseId::NONE, 600)
+        .await
+        .expect("a lease")
+        .1;
     for (name, may) in [("nobody", false), ("reader", false), ("svc", true)] {
         let user = identity_of(&member, name);
-        assert_eq!(handle.leases().keep_alive_for(&user, lease).await.is_ok(), may, "{name}");
-        assert_eq!(handle.leases().revoke(user, lease).await.is_ok(), may, "{name}");
+        assert_eq!(
+            handle.leases().keep_alive_for(&user, lease).await.is_ok(),
+            may,
+            "{name}"
+        );
+        assert_eq!(
+            handle.leases().revoke(user, lease).await.is_ok(),
+            may,
+            "{name}"
+        );
     }
     drop(handle);
     member.stop().await;
@@ -314,19 +573,52 @@ async fn a_client_that_may_write_nothing_cannot_use_a_lease_without_an_owner() {
 #[tokio::test]
 async fn only_clients_with_a_right_to_a_lease_read_its_ttl() {
     let member = secured(None).await;
-    let (handle, svc) = (member.handle(), identity_of(&member, "svc"));
-    let lease = handle.leases().grant(svc.clone(), LeaseId::NONE, 600).await.expect("a lease").1;
+    let handle = member.handle();
+    let svc = identity_of(&member, "svc");
+    let lease = handle
+        .leases()
+        .grant(svc.clone(), LeaseId::NONE, 600)
+        .await
+        .expect("a lease")
+        .1;
     let alice = identity_of(&member, "alice");
     for (client, with_keys) in [(&svc, false), (&svc, true), (&alice, false), (&alice, true)] {
-        let life = handle.leases().time_to_live(client, lease, with_keys).await.expect("an answer");
-        assert_eq!(life.is_some(), client.user == "svc", "only its owner sees a lease without keys");
+        let life = handle
+            .leases()
+            .time_to_live(client, lease, with_keys)
+            .await
+            .expect("an answer");
+        assert_eq!(
+            life.is_some(),
+            client.user == "svc",
+            "only its owner sees a lease without keys"
+        );
     }
-    assert_eq!([&svc, &alice].map(|client| handle.auth().leases_for(client)), [Ok(vec![lease]), Ok(vec![])]);
-    let put = model::PutRequest { key: "/default/a".into(), lease, ..Default::default() };
+    assert_eq!(
+        [&svc, &alice].map(|client| handle.auth().leases_for(client)),
+        [Ok(vec![lease]), Ok(vec![])]
+    );
+    let put = model::PutRequest {
+        key: "/default/a".into(),
+        lease,
+        ..Default::default()
+    };
     handle.put(svc, put).await.expect("its own key");
-    for (name, may) in [("svc", true), ("reader", true), ("alice", false), ("nobody", false)] {
-        let life = handle.leases().time_to_live(&identity_of(&member, name), lease, false).await;
-        assert_eq!(life.err(), (!may).then(|| model::Rejection::PermissionDenied.into()), "{name}");
+    for (name, may) in [
+        ("svc", true),
+        ("reader", true),
+        ("alice", false),
+        ("nobody", false),
+    ] {
+        let life = handle
+            .leases()
+            .time_to_live(&identity_of(&member, name), lease, false)
+            .await;
+        assert_eq!(
+            life.err(),
+            (!may).then(|| model::Rejection::PermissionDenied.into()),
+            "{name}"
+        );
     }
     drop(handle);
     member.stop().await;
@@ -335,27 +627,68 @@ async fn only_clients_with_a_right_to_a_lease_read_its_ttl() {
 #[tokio::test]
 async fn no_answer_shows_the_ttl_of_a_session_that_the_caller_only_names() {
     let member = secured(None).await;
-    let permission = Permission { access: Access::Read, range: KeyRange::prefix("/-/_sessions/".into()) };
-    let grant = AuthCommand::RoleGrantPermission { role: "alice".to_owned(), permission };
-    member.handle().auth().change(Identity::cluster(), grant).await.expect("a permission");
-    let (svc, alice) = (User::of(&member, "svc").await, User::of(&member, "alice").await);
-    let session = svc.call(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#).await.expect(201);
+    let permission = Permission {
+        access: Access::Read,
+        range: KeyRange::prefix("/-/_sessions/".into()),
+    };
+    let grant = AuthCommand::RoleGrantPermission {
+        role: "alice".to_owned(),
+        permission,
+    };
+    member
+        .handle()
+        .auth()
+        .change(Identity::cluster(), grant)
+        .await
+        .expect("a permission");
+    let svc = User::of(&member, "svc").await;
+    let alice = User::of(&member, "alice").await;
+    let session = svc
+        .call(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#)
+        .await
+        .expect(201);
     let id = session["id"].as_str().expect("a session");
     for (folder, members) in [("locks", "claims"), ("elections", "candidates")] {
-        let (key, path) = (format!("/alice/{folder}/x/{id}"), format!("{folder}/x/{members}/{id}"));
-        let put = PutRequest { key: key.into(), ..PutRequest::default() };
-        member.handle().put(identity_of(&member, "alice"), put).await.expect("her own key");
-        let claim = alice.call(Method::GET, &format!("/v1/ns/alice/{path}"), "").await.expect(200);
+        let key = format!("/alice/{folder}/x/{id}");
+        let path = format!("{folder}/x/{members}/{id}");
+        let put = PutRequest {
+            key: key.into(),
+            ..PutRequest::default()
+        };
+        member
+            .handle()
+            .put(identity_of(&member, "alice"), put)
+            .await
+            .expect("her own key");
+        let claim = alice
+            .call(Method::GET, &format!("/v1/ns/alice/{path}"), "")
+            .await
+            .expect(200);
         assert!(claim["ttl"].is_null(), "{claim}");
     }
     let party = "/v1/ns/alice/double-barriers/d/parties";
-    alice.call(Method::PUT, "/v1/ns/alice/sessions/2f", r#"{"ttl":"10m"}"#).await.expect(201);
-    let own = alice.call(Method::PUT, &format!("{party}/2f"), r#"{"parties":1}"#).await.expect(200);
+    alice
+        .call(Method::PUT, "/v1/ns/alice/sessions/2f", r#"{"ttl":"10m"}"#)
+        .await
+        .expect(201);
+    let own = alice
+        .call(Method::PUT, &format!("{party}/2f"), r#"{"parties":1}"#)
+        .await
+        .expect(200);
     assert_eq!(own["ttl"], "600s");
-    let left = alice.call(Method::DELETE, &format!("{party}/{id}"), "").await.expect(202);
+    let left = alice
+        .call(Method::DELETE, &format!("{party}/{id}"), "")
+        .await
+        .expect(202);
     assert!(left["ttl"].is_null(), "{left}");
-    let listed = alice.call(Method::GET, &format!("/v1/ns/-/sessions?ids={id},2f"), "").await.expect(200);
-    assert!(listed["items"][0]["id"] == "2f" && listed["items"][1].is_null(), "{listed}");
+    let listed = alice
+        .call(Method::GET, &format!("/v1/ns/-/sessions?ids={id},2f"), "")
+        .await
+        .expect(200);
+    assert!(
+        listed["items"][0]["id"] == "2f" && listed["items"][1].is_null(),
+        "{listed}"
+    );
     member.stop().await;
 }
 
@@ -366,24 +699,59 @@ async fn a_token_gets_only_the_notices_of_sessions_that_it_may_use() {
     let svc = User::of(&member, "svc").await;
     let [holder, other] = [("holder", "locks:acquire"), ("other", "sync:admin")]
         .map(|(subject, scope)| User::with(&member, issuer.token(subject, scope)));
-    let opened = holder.call(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#).await.expect(201);
+    let opened = holder
+        .call(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#)
+        .await
+        .expect(201);
     let id = opened["id"].as_str().expect("a session");
-    let (stream, claim) = (format!("/v1/sessions/{id}/events"), format!("/v1/locks/pay/claims/{id}"));
+    let stream = format!("/v1/sessions/{id}/events");
+    let claim = format!("/v1/locks/pay/claims/{id}");
     // The session has no claim yet, so both may follow it.
-    let mut own = member.client.events(Method::GET, &stream, &[("authorization", holder.token.as_str())]).await;
-    let mut others = member.client.events(Method::GET, &stream, &[("authorization", other.token.as_str())]).await;
+    let mut own = member
+        .client
+        .events(
+            Method::GET,
+            &stream,
+            &[("authorization", holder.token.as_str())],
+        )
+        .await;
+    let mut others = member
+        .client
+        .events(
+            Method::GET,
+            &stream,
+            &[("authorization", other.token.as_str())],
+        )
+        .await;
     own.expect("session").await;
     others.expect("session").await;
     holder.call(Method::PUT, &claim, "{}").await.expect(201);
     own.expect("granted").await;
 
-    svc.call(Method::POST, &format!("{claim}/revocation-requests"), r#"{"reason":"please"}"#).await.expect(202);
-    assert_eq!(own.expect("revoke-requested").await.data["reason"], "please");
+    svc.call(
+        Method::POST,
+        &format!("{claim}/revocation-requests"),
+        r#"{"reason":"please"}"#,
+    )
+    .await
+    .expect(202);
+    assert_eq!(
+        own.expect("revoke-requested").await.data["reason"],
+        "please"
+    );
     let notice = format!("/v1/kv/%2Fdefault%2F_notices%2F{id}");
-    other.call(Method::GET, &notice, "").await.problem(403, "permission-denied");
-    svc.call(Method::DELETE, &format!("{claim}?force=true"), "").await.expect(204);
+    other
+        .call(Method::GET, &notice, "")
+        .await
+        .problem(403, "permission-denied");
+    svc.call(Method::DELETE, &format!("{claim}?force=true"), "")
+        .await
+        .expect(204);
     assert_eq!(own.expect("lost").await.data["reason"], "broken");
-    holder.call(Method::DELETE, &format!("/v1/sessions/{id}"), "").await.expect(204);
+    holder
+        .call(Method::DELETE, &format!("/v1/sessions/{id}"), "")
+        .await
+        .expect(204);
     others.expect("ended").await;
     drop((own, others));
     member.stop().await;
@@ -393,25 +761,57 @@ async fn a_token_gets_only_the_notices_of_sessions_that_it_may_use() {
 async fn a_reporter_reads_only_its_own_sessions() {
     let member = secured(None).await;
     let range = KeyRange::prefix("/default/config/shop/prod/clients/".into());
-    let permission = Permission { access: Access::Write, range };
-    let grant = AuthCommand::RoleGrantPermission { role: "alice".to_owned(), permission };
-    member.handle().auth().change(Identity::cluster(), grant).await.expect("a permission");
-    let (alice, svc) = (User::of(&member, "alice").await, User::of(&member, "svc").await);
+    let permission = Permission {
+        access: Access::Write,
+        range,
+    };
+    let grant = AuthCommand::RoleGrantPermission {
+        role: "alice".to_owned(),
+        permission,
+    };
+    member
+        .handle()
+        .auth()
+        .change(Identity::cluster(), grant)
+        .await
+        .expect("a permission");
+    let alice = User::of(&member, "alice").await;
+    let svc = User::of(&member, "svc").await;
     let document = r#"{"ttl":"10m"}"#;
-    svc.call(Method::PUT, "/v1/sessions/2f", document).await.expect(201);
+    svc.call(Method::PUT, "/v1/sessions/2f", document)
+        .await
+        .expect(201);
     for status in [201, 200] {
-        alice.call(Method::PUT, "/v1/sessions/1f", document).await.expect(status);
+        alice
+            .call(Method::PUT, "/v1/sessions/1f", document)
+            .await
+            .expect(status);
     }
-    alice.call(Method::GET, "/v1/sessions/1f", "").await.expect(200);
+    alice
+        .call(Method::GET, "/v1/sessions/1f", "")
+        .await
+        .expect(200);
     let headers = [("authorization", alice.token.as_str())];
-    let mut events = member.client.events(Method::GET, "/v1/sessions/1f/events", &headers).await;
+    let mut events = member
+        .client
+        .events(Method::GET, "/v1/sessions/1f/events", &headers)
+        .await;
     events.expect("session").await;
     for path in ["/v1/sessions", "/v1/sessions/2f", "/v1/sessions/2f/events"] {
-        alice.call(Method::GET, path, "").await.problem(403, "permission-denied");
+        alice
+            .call(Method::GET, path, "")
+            .await
+            .problem(403, "permission-denied");
     }
-    alice.call(Method::DELETE, "/v1/sessions/1f", "").await.expect(204);
+    alice
+        .call(Method::DELETE, "/v1/sessions/1f", "")
+        .await
+        .expect(204);
     events.expect("ended").await;
-    alice.call(Method::GET, "/v1/sessions/1f", "").await.problem(404, "session-not-found");
+    alice
+        .call(Method::GET, "/v1/sessions/1f", "")
+        .await
+        .problem(404, "session-not-found");
     member.stop().await;
 }
 
@@ -422,18 +822,30 @@ async fn an_admin_of_a_prefix_removes_a_contender_whose_session_has_other_keys()
     let svc = User::of(&member, "svc").await;
     let place = json!({"ns": "default", "prefix": "zz"});
     let with = |scope| User::with(&member, issuer.token_in(&place, "other", scope, 600));
-    let (admin, participant) = (with("elections:admin sync:admin"), with("elections:acquire sync:acquire"));
-    svc.call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#).await.expect(201);
-    svc.call(Method::PUT, "/v1/locks/job/claims/1f", "").await.expect(201);
+    let admin = with("elections:admin sync:admin");
+    let participant = with("elections:acquire sync:acquire");
+    svc.call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#)
+        .await
+        .expect(201);
+    svc.call(Method::PUT, "/v1/locks/job/claims/1f", "")
+        .await
+        .expect(201);
     for (path, document, status) in [
         ("/v1/priority-elections/zz/candidates/1f", "", 201),
         ("/v1/double-barriers/zz/parties/1f", r#"{"parties":1}"#, 200),
     ] {
         svc.call(Method::PUT, path, document).await.expect(status);
-        participant.call(Method::DELETE, path, "").await.problem(403, "permission-denied");
+        participant
+            .call(Method::DELETE, path, "")
+            .await
+            .problem(403, "permission-denied");
         admin.call(Method::DELETE, path, "").await.expect(204);
     }
-    assert_eq!(member.handle().leases().keys(LeaseId::new(0x1f)).len(), 2, "the record and the lock");
+    assert_eq!(
+        member.handle().leases().keys(LeaseId::new(0x1f)).len(),
+        2,
+        "the record and the lock"
+    );
     member.stop().await;
 }
 
@@ -442,21 +854,64 @@ async fn a_write_outlives_a_change_of_roles_unless_it_takes_the_login() {
     let member = secured(None).await;
     let handle = member.handle();
     let svc = Identity::of_user("svc".to_owned(), handle.auth().current().revision());
-    let put = PutRequest { key: "/default/kv/a".into(), ..PutRequest::default() };
+    let put = PutRequest {
+        key: "/default/kv/a".into(),
+        ..PutRequest::default()
+    };
     let name = || "svc".to_owned();
     for (change, refusal) in [
-        (AuthCommand::RoleAdd { name: "other".to_owned() }, None),
-        (AuthCommand::UserRevokeRole { user: name(), role: name() }, Some(Rejection::PermissionDenied)),
-        (AuthCommand::UserDelete { name: name() }, Some(Rejection::PermissionDenied)),
-        (AuthCommand::UserAdd { name: name(), password: None }, Some(Rejection::InvalidAuthToken)),
-        (AuthCommand::UserGrantRole { user: name(), role: name() }, Some(Rejection::InvalidAuthToken)),
+        (
+            AuthCommand::RoleAdd {
+                name: "other".to_owned(),
+            },
+            None,
+        ),
+        (
+            AuthCommand::UserRevokeRole {
+                user: name(),
+                role: name(),
+            },
+            Some(Rejection::PermissionDenied),
+        ),
+        (
+            AuthCommand::UserDelete { name: name() },
+            Some(Rejection::PermissionDenied),
+        ),
+        (
+            AuthCommand::UserAdd {
+                name: name(),
+                password: None,
+            },
+            Some(Rejection::InvalidAuthToken),
+        ),
+        (
+            AuthCommand::UserGrantRole {
+                user: name(),
+                role: name(),
+            },
+            Some(Rejection::InvalidAuthToken),
+        ),
     ] {
-        handle.auth().change(Identity::cluster(), change).await.expect("a change");
-        assert_eq!(handle.put(svc.clone(), put.clone()).await.err(), refusal.map(node::Error::from));
+        handle
+            .auth()
+            .change(Identity::cluster(), change)
+            .await
+            .expect("a change");
+        assert_eq!(
+            handle.put(svc.clone(), put.clone()).await.err(),
+            refusal.map(node::Error::from)
+        );
     }
     let ended = Some(Rejection::InvalidAuthToken.into());
-    assert_eq!(handle.auth().user_roles(&svc, "svc").await.err(), ended, "the roles of the new user");
-    assert_eq!(handle.auth().role_permissions(&svc, "svc").await.err(), ended);
+    assert_eq!(
+        handle.auth().user_roles(&svc, "svc").await.err(),
+        ended,
+        "the roles of the new user"
+    );
+    assert_eq!(
+        handle.auth().role_permissions(&svc, "svc").await.err(),
+        ended
+    );
     drop(handle);
     member.stop().await;
 }

@@ -8,22 +8,41 @@ use serde_json::Value;
 use crate::support::{Client, EPOCH, Event, Member};
 
 async fn put(client: Client, key: &str, value: &'static str) -> i64 {
-    let answer = client.call(Method::PUT, &format!("/v1/kv/{key}"), &[], value).await;
+    let answer = client
+        .call(Method::PUT, &format!("/v1/kv/{key}"), &[], value)
+        .await;
     answer.json()["mod_revision"].as_i64().expect("a revision")
 }
 
 fn op(number: usize, value: &'static str) -> Op {
     let key = format!("a/{number:05}").into();
-    Op::Put(PutRequest { key, value: Bytes::from_static(value.as_bytes()), ..PutRequest::default() })
+    Op::Put(PutRequest {
+        key,
+        value: Bytes::from_static(value.as_bytes()),
+        ..PutRequest::default()
+    })
 }
 
 async fn txn(member: &Member, success: Vec<Op>) -> Revision {
-    let txn = TxnRequest { success, ..TxnRequest::default() };
-    member.handle().txn(Identity::default(), txn).await.expect("a transaction").revision
+    let txn = TxnRequest {
+        success,
+        ..TxnRequest::default()
+    };
+    member
+        .handle()
+        .txn(Identity::default(), txn)
+        .await
+        .expect("a transaction")
+        .revision
 }
 
 fn keys(entries: &Value) -> Vec<&str> {
-    entries.as_array().expect("a list").iter().map(|entry| entry["key"].as_str().expect("a key")).collect()
+    entries
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|entry| entry["key"].as_str().expect("a key"))
+        .collect()
 }
 
 fn id(revision: i64) -> String {
@@ -42,7 +61,10 @@ async fn a_stream_has_the_list_and_then_its_changes() {
     assert_eq!(events.headers["x-accel-buffering"], "no");
     assert_eq!(events.line().await, "retry: 2000");
     let snapshot = events.expect("snapshot").await;
-    assert_eq!((snapshot.id, &snapshot.data["revision"]), (id(other), &other.into()));
+    assert_eq!(
+        (snapshot.id, &snapshot.data["revision"]),
+        (id(other), &other.into())
+    );
     assert_eq!(keys(&snapshot.data["items"]), ["a/1"]);
 
     put(client, "b", "y").await;
@@ -50,10 +72,19 @@ async fn a_stream_has_the_list_and_then_its_changes() {
     let change = events.expect("change").await;
     assert_eq!(change.id, id(revision));
     assert_eq!(change.data["changes"][0]["type"], "put");
-    assert_eq!((&change.data["changes"][0]["key"], &change.data["changes"][0]["value"]), (&"a/2".into(), &"y".into()));
+    assert_eq!(
+        (
+            &change.data["changes"][0]["key"],
+            &change.data["changes"][0]["value"]
+        ),
+        (&"a/2".into(), &"y".into())
+    );
     client.delete("/v1/kv/a/1").await.expect(204);
     let change = events.expect("change").await;
-    assert_eq!(change.data["changes"], serde_json::json!([{"type": "delete", "key": "a/1"}]));
+    assert_eq!(
+        change.data["changes"],
+        serde_json::json!([{"type": "delete", "key": "a/1"}])
+    );
     member.stop().await;
 }
 
@@ -65,7 +96,10 @@ async fn a_revision_is_one_event() {
     let revision = txn(&member, (0..3).map(|number| op(number, "x")).collect()).await;
     let change = events.expect("change").await;
     assert_eq!(change.id, id(revision.get()));
-    assert_eq!(keys(&change.data["changes"]), ["a/00000", "a/00001", "a/00002"]);
+    assert_eq!(
+        keys(&change.data["changes"]),
+        ["a/00000", "a/00001", "a/00002"]
+    );
     member.stop().await;
 }
 
@@ -81,9 +115,15 @@ async fn a_client_goes_on_where_it_was() {
     for (query, headers) in [
         ("key=k".to_owned(), vec![("last-event-id", id(first))]),
         (format!("key=k&cursor={}", id(first)), vec![]),
-        ("key=k&cursor=7.7".to_owned(), vec![("last-event-id", id(first))]),
+        (
+            "key=k&cursor=7.7".to_owned(),
+            vec![("last-event-id", id(first))],
+        ),
     ] {
-        let headers: Vec<(&str, &str)> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
+        let headers: Vec<(&str, &str)> = headers
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
+            .collect();
         let mut events = client.watch(&query, &headers).await;
         for revision in &revisions {
             assert_eq!(events.expect("change").await.id, id(*revision), "{query}");
@@ -92,14 +132,27 @@ async fn a_client_goes_on_where_it_was() {
         assert_eq!(events.expect("change").await.id, id(live));
         revisions.push(live);
     }
-    let mut events = client.watch("key=k", &[("last-event-id", &id(*revisions.last().unwrap()))]).await;
+    let mut events = client
+        .watch(
+            "key=k",
+            &[("last-event-id", &id(*revisions.last().unwrap()))],
+        )
+        .await;
     let next = put(client, "k", "next").await;
-    assert_eq!(events.expect("change").await.id, id(next), "a client that is up to date gets only new changes");
+    assert_eq!(
+        events.expect("change").await.id,
+        id(next),
+        "a client that is up to date gets only new changes"
+    );
     member.stop().await;
 }
 
 async fn reset(client: Client, cursor: &str) -> Event {
-    client.watch("key=k", &[("last-event-id", cursor)]).await.expect("reset").await
+    client
+        .watch("key=k", &[("last-event-id", cursor)])
+        .await
+        .expect("reset")
+        .await
 }
 
 #[tokio::test]
@@ -109,14 +162,28 @@ async fn compacted_changes_cause_a_reset() {
     let first = put(client, "k", "1").await;
     put(client, "k", "2").await;
     let last = put(client, "k", "3").await;
-    member.handle().maintenance().compact(Identity::default(), Revision::new(last), false).await.unwrap();
+    member
+        .handle()
+        .maintenance()
+        .compact(Identity::default(), Revision::new(last), false)
+        .await
+        .unwrap();
     let reset = reset(client, &id(first)).await;
     assert_eq!(reset.id, id(last));
     assert_eq!(reset.data["reason"], "compacted");
-    assert_eq!((&reset.data["from"], &reset.data["to"]), (&id(first).into(), &id(last).into()));
+    assert_eq!(
+        (&reset.data["from"], &reset.data["to"]),
+        (&id(first).into(), &id(last).into())
+    );
     assert_eq!(reset.data["items"][0]["value"], "3");
-    let mut events = client.watch("key=k", &[("last-event-id", &id(last - 1))]).await;
-    assert_eq!(events.expect("change").await.id, id(last), "the change at the compact revision is still sent");
+    let mut events = client
+        .watch("key=k", &[("last-event-id", &id(last - 1))])
+        .await;
+    assert_eq!(
+        events.expect("change").await.id,
+        id(last),
+        "the change at the compact revision is still sent"
+    );
     member.stop().await;
 }
 
@@ -126,18 +193,28 @@ async fn a_cursor_of_another_history_gets_a_reset() {
     let client = member.client;
     let last = put(client, "k", "1").await;
     let future = id(last + 1);
-    for (cursor, reason) in
-        [("7.1", "epoch"), (future.as_str(), "future"), ("what is this", "unknown"), ("-1", "unknown")]
-    {
+    for (cursor, reason) in [
+        ("7.1", "epoch"),
+        (future.as_str(), "future"),
+        ("what is this", "unknown"),
+        ("-1", "unknown"),
+    ] {
         let reset = reset(client, cursor).await;
-        assert_eq!((&reset.data["reason"], &reset.data["from"]), (&reason.into(), &cursor.into()));
+        assert_eq!(
+            (&reset.data["reason"], &reset.data["from"]),
+            (&reason.into(), &cursor.into())
+        );
         assert_eq!(reset.id, id(last));
     }
     member.stop().await;
 }
 
 /// Collects the parts of an event up to the one that completes them.
-async fn whole(events: &mut crate::support::Events, name: &str, list: &str) -> (String, Vec<String>) {
+async fn whole(
+    events: &mut crate::support::Events,
+    name: &str,
+    list: &str,
+) -> (String, Vec<String>) {
     let mut all = Vec::new();
     loop {
         let event = events.next().await;
@@ -145,7 +222,11 @@ async fn whole(events: &mut crate::support::Events, name: &str, list: &str) -> (
         if event.name == name {
             return (event.id, all);
         }
-        assert_eq!((event.name.as_str(), event.id.as_str()), ("part", ""), "only the last part can be resumed after");
+        assert_eq!(
+            (event.name.as_str(), event.id.as_str()),
+            ("part", ""),
+            "only the last part can be resumed after"
+        );
     }
 }
 
@@ -155,14 +236,34 @@ async fn a_large_event_comes_in_parts() {
     let written: Vec<usize> = (0..1280).collect();
     let mut revision = Revision::ZERO;
     for chunk in written.chunks(128) {
-        revision = txn(&member, chunk.iter().map(|number| op(*number, "x")).collect()).await;
+        revision = txn(
+            &member,
+            chunk.iter().map(|number| op(*number, "x")).collect(),
+        )
+        .await;
     }
-    let names: Vec<String> = written.iter().map(|number| format!("a/{number:05}")).collect();
+    let names: Vec<String> = written
+        .iter()
+        .map(|number| format!("a/{number:05}"))
+        .collect();
     let mut events = member.client.watch("prefix=a/", &[]).await;
-    assert_eq!(whole(&mut events, "snapshot", "items").await, (id(revision.get()), names.clone()));
-    let delete = DeleteRequest { range: KeyRange::prefix("a/".into()), prev_kv: false };
-    let deleted = member.handle().delete(Identity::default(), delete).await.unwrap();
-    assert_eq!(whole(&mut events, "change", "changes").await, (id(deleted.revision.get()), names));
+    assert_eq!(
+        whole(&mut events, "snapshot", "items").await,
+        (id(revision.get()), names.clone())
+    );
+    let delete = DeleteRequest {
+        range: KeyRange::prefix("a/".into()),
+        prev_kv: false,
+    };
+    let deleted = member
+        .handle()
+        .delete(Identity::default(), delete)
+        .await
+        .unwrap();
+    assert_eq!(
+        whole(&mut events, "change", "changes").await,
+        (id(deleted.revision.get()), names)
+    );
     member.stop().await;
 }
 
@@ -170,15 +271,36 @@ async fn a_large_event_comes_in_parts() {
 async fn a_large_snapshot_counts_for_the_user() {
     let member = Member::start().await;
     for (key, bytes) in [("small", 10), ("large", 20_000)] {
-        let put = PutRequest { key: format!("/a/{key}").into(), value: vec![b'v'; bytes].into(), ..Default::default() };
-        member.handle().put(Identity::default(), put).await.expect("a put");
+        let put = PutRequest {
+            key: format!("/a/{key}").into(),
+            value: vec![b'v'; bytes].into(),
+            ..Default::default()
+        };
+        member
+            .handle()
+            .put(Identity::default(), put)
+            .await
+            .expect("a put");
     }
     let watch = |key| format!("/v1/watch?prefix=/a/{key}");
-    let all = member.handle().reserve_followed(&Identity::default(), b"a", 1 << 30).expect("the first reservation");
-    member.client.events(Method::GET, &watch("small"), &[]).await.expect("snapshot").await;
+    let all = member
+        .handle()
+        .reserve_followed(&Identity::default(), b"a", 1 << 30)
+        .expect("the first reservation");
+    member
+        .client
+        .events(Method::GET, &watch("small"), &[])
+        .await
+        .expect("snapshot")
+        .await;
     member.client.get(&watch("large")).await.expect(429);
     drop(all);
-    member.client.events(Method::GET, &watch("large"), &[]).await.expect("snapshot").await;
+    member
+        .client
+        .events(Method::GET, &watch("large"), &[])
+        .await
+        .expect("snapshot")
+        .await;
     member.stop().await;
 }
 
@@ -188,11 +310,23 @@ async fn too_many_keys_are_not_a_snapshot_but_can_be_followed() {
     let client = member.client;
     let numbers: Vec<usize> = (0..=50_000).collect();
     for chunk in numbers.chunks(128) {
-        txn(&member, chunk.iter().map(|number| op(*number, "")).collect()).await;
+        txn(
+            &member,
+            chunk.iter().map(|number| op(*number, "")).collect(),
+        )
+        .await;
     }
-    client.get("/v1/watch?prefix=a/").await.problem(413, "snapshot-too-large");
+    client
+        .get("/v1/watch?prefix=a/")
+        .await
+        .problem(413, "snapshot-too-large");
     let cursor = client.get("/v1/kv?prefix=a/&limit=1").await.expect(200)["cursor"].clone();
-    let mut events = client.watch(&format!("prefix=a/&cursor={}", cursor.as_str().unwrap()), &[]).await;
+    let mut events = client
+        .watch(
+            &format!("prefix=a/&cursor={}", cursor.as_str().unwrap()),
+            &[],
+        )
+        .await;
     let revision = put(client, "a/new", "x").await;
     assert_eq!(events.expect("change").await.id, id(revision));
     member.stop().await;
@@ -206,7 +340,10 @@ async fn a_quiet_watch_gets_progress() {
     events.expect("snapshot").await;
     let revision = put(member.client, "other", "x").await;
     let progress = events.expect("progress").await;
-    assert_eq!((progress.id, progress.data), (id(revision), serde_json::json!({"revision": revision})));
+    assert_eq!(
+        (progress.id, progress.data),
+        (id(revision), serde_json::json!({"revision": revision}))
+    );
     member.stop().await;
 }
 
@@ -215,13 +352,21 @@ async fn lines_of_json_have_the_same_events() {
     let member = Member::start().await;
     let client = member.client;
     let first = put(client, "k", "1").await;
-    let mut lines = client.watch("key=k", &[("accept", "application/x-ndjson")]).await;
+    let mut lines = client
+        .watch("key=k", &[("accept", "application/x-ndjson")])
+        .await;
     assert_eq!(lines.headers["content-type"], "application/x-ndjson");
     let snapshot: Value = serde_json::from_str(&lines.line().await).unwrap();
-    assert_eq!((&snapshot["event"], &snapshot["id"]), (&"snapshot".into(), &id(first).into()));
+    assert_eq!(
+        (&snapshot["event"], &snapshot["id"]),
+        (&"snapshot".into(), &id(first).into())
+    );
     let second = put(client, "k", "2").await;
     let change: Value = serde_json::from_str(&lines.line().await).unwrap();
-    assert_eq!((&change["event"], &change["id"]), (&"change".into(), &id(second).into()));
+    assert_eq!(
+        (&change["event"], &change["id"]),
+        (&"change".into(), &id(second).into())
+    );
     assert_eq!(change["data"]["changes"][0]["value"], "2");
     member.stop().await;
 }

@@ -1,8 +1,8 @@
-//! Available messages of work queues: those that are not on loan and not delayed. The index is derived from the keys, so
-//! that taking a message does not read the others.
+//! Available messages of work queues: those that are not on loan and not delayed. The index is
+//! derived from the keys, so that taking a message does not read the others.
 //!
-//! An index is built by one scan when a consumer first takes a message, and is updated with every event from then on. It
-//! can be dropped at any time.
+//! An index is built by one scan when a consumer first takes a message, and is updated with every
+//! event from then on. It can be dropped at any time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,18 +19,22 @@ use crate::layers::ReadView;
 use crate::read::range::BYTES_OF_A_KEY;
 use crate::read::scan::Merge;
 
-/// Maximum number of indexes in memory. Beyond it, the empty ones are dropped, and if that is not enough, all.
+/// Maximum number of indexes in memory. Beyond it, the empty ones are dropped, and if that is not
+/// enough, all.
 const INDEXES_MAX: usize = 4_096;
 
-/// Maximum cost of the messages and holds in a queue from which consumers take. A queue for dead letters can have more messages than clients send.
-/// All writes wait while the members read them for the first consumer. The rest of the budget is enough to take a message.
+/// Maximum cost of the messages and holds in a queue from which consumers take. A queue for dead
+/// letters can have more messages than clients send. All writes wait while the members read them
+/// for the first consumer. The rest of the budget is enough to take a message.
 pub(super) const QUEUE_COST_MAX: usize = COMMAND_COST_MAX - COMMAND_COST_MAX / 5;
 
-/// Minimum [size](size_of_entry) of each byte of a key. The scan compares the key often, and the index copies it twice.
+/// Minimum [size](size_of_entry) of each byte of a key. The scan compares the key often, and the
+/// index copies it twice.
 const KEY_BYTE_SIZE: usize = 4;
 
-/// Bounds of the length of a key for that minimum. With short keys, a queue can have one hold for each message that clients send, but not many more
-/// keys. With long keys, all messages that clients send still fit.
+/// Bounds of the length of a key for that minimum. With short keys, a queue can have one hold for
+/// each message that clients send, but not many more keys. With long keys, all messages that
+/// clients send still fit.
 const KEY_BYTES: (usize, usize) = (64, 255);
 
 /// The indexes of all queues.
@@ -58,13 +62,18 @@ struct Index {
     size: usize,
     /// Estimated memory of the index in bytes.
     memory: usize,
-    /// Whether the scan has ended at [`QUEUE_COST_MAX`]. Then only `size` is valid, as a lower bound. It spares later consumers the scan.
+    /// Whether the scan has ended at [`QUEUE_COST_MAX`]. Then only `size` is valid, as a lower
+    /// bound. It spares later consumers the scan.
     is_partial: bool,
 }
 
 impl AvailableMessages {
     pub(crate) const fn new() -> Self {
-        Self { indexes: PrefixMap::new(), by_holds: PrefixMap::new(), discarded: Discarded::new() }
+        Self {
+            indexes: PrefixMap::new(),
+            by_holds: PrefixMap::new(),
+            discarded: Discarded::new(),
+        }
     }
 
     /// Prepares for a change with so many events.
@@ -73,17 +82,29 @@ impl AvailableMessages {
         self.by_holds.begin_change(events);
     }
 
-    /// The keys below `messages` without a key of the same name below `holds`, if there is an index of them. Also returns the
-    /// cost of all keys below both. If it exceeds [`QUEUE_COST_MAX`], the queue may be incomplete.
+    /// The keys below `messages` without a key of the same name below `holds`, if there is an index
+    /// of them. Also returns the cost of all keys below both. If it exceeds [`QUEUE_COST_MAX`], the
+    /// queue may be incomplete.
     pub(crate) fn get(&self, messages: &[u8], holds: &[u8]) -> Option<(&Queue, usize)> {
-        let is_valid = |index: &&Index| index.holds == holds && (!index.is_partial || is_too_large(index.size));
-        self.indexes.get(messages).filter(is_valid).map(|index| (&index.available, index.size / BYTES_OF_A_KEY))
+        let is_valid = |index: &&Index| {
+            index.holds == holds && (!index.is_partial || is_too_large(index.size))
+        };
+        self.indexes
+            .get(messages)
+            .filter(is_valid)
+            .map(|index| (&index.available, index.size / BYTES_OF_A_KEY))
     }
 
     /// Builds that index from the state of `view`.
-    pub(crate) fn build(&mut self, view: &ReadView, messages: &Bytes, holds: &Bytes) -> Result<(), Fault> {
+    pub(crate) fn build(
+        &mut self,
+        view: &ReadView,
+        messages: &Bytes,
+        holds: &Bytes,
+    ) -> Result<(), Fault> {
         let index = Index::read(view, messages, holds)?;
-        self.discarded.free(index.held.len() + index.created.len() + index.available.len());
+        self.discarded
+            .free(index.held.len() + index.created.len() + index.available.len());
         if self.indexes.len() >= INDEXES_MAX {
             self.make_room();
         }
@@ -95,7 +116,8 @@ impl AvailableMessages {
         }
         self.indexes.count_growth(index.memory);
         self.indexes.insert(messages, index);
-        self.by_holds.insert(holds, Bytes::copy_from_slice(messages));
+        self.by_holds
+            .insert(holds, Bytes::copy_from_slice(messages));
         Ok(())
     }
 
@@ -126,12 +148,15 @@ impl AvailableMessages {
 
     /// Drops the indexes of queues without messages and holds, and all if that is not enough.
     fn make_room(&mut self) {
-        self.indexes.retain(|index| !index.created.is_empty() || !index.held.is_empty());
+        self.indexes
+            .retain(|index| !index.created.is_empty() || !index.held.is_empty());
         if self.indexes.len() >= INDEXES_MAX {
-            self.discarded.add(self.indexes.take_all().flat_map(Index::into_entries));
+            self.discarded
+                .add(self.indexes.take_all().flat_map(Index::into_entries));
         }
         let indexes = &self.indexes;
-        self.by_holds.retain(|messages| indexes.get(messages).is_some());
+        self.by_holds
+            .retain(|messages| indexes.get(messages).is_some());
     }
 
     /// Updates the indexes by an event.
@@ -142,7 +167,9 @@ impl AvailableMessages {
         }
         let key = &event.kv.key;
         self.indexes.count_growth(memory_of_entry(&event.kv));
-        let removed = self.indexes.visit(key, |messages, index| index.follow_message(messages, event));
+        let removed = self
+            .indexes
+            .visit(key, |messages, index| index.follow_message(messages, event));
         for (_, index) in removed {
             self.discard_removed(index);
         }
@@ -160,9 +187,13 @@ impl AvailableMessages {
 
 impl Index {
     fn read(view: &ReadView, messages: &Bytes, holds: &Bytes) -> Result<Self, Fault> {
-        let keys = |prefix: &Bytes| Merge::open(view, &KeyRange::prefix(prefix.clone()), view.revision);
-        let (mut size, mut memory) = (0, 0);
-        let (mut held, mut created, mut available) = (Vec::new(), Vec::new(), Vec::new());
+        let keys =
+            |prefix: &Bytes| Merge::open(view, &KeyRange::prefix(prefix.clone()), view.revision);
+        let mut size = 0;
+        let mut memory = 0;
+        let mut held = Vec::new();
+        let mut created = Vec::new();
+        let mut available = Vec::new();
         for found in keys(holds) {
             let hold = found?.into_kv()?;
             size += size_of_entry(&hold);
@@ -186,10 +217,16 @@ impl Index {
             while next_held.next_if(|held| *held < name).is_some() {}
             if next_held.peek() != Some(&name) {
                 let key = Bytes::copy_from_slice(&message.key);
-                available.push(Contender { create_revision: message.create_revision, key, weight: 1, priority: None });
+                available.push(Contender {
+                    create_revision: message.create_revision,
+                    key,
+                    weight: 1,
+                    priority: None,
+                });
             }
         }
-        let (held, created) = (held.into_iter().collect(), created.into_iter().collect());
+        let held = held.into_iter().collect();
+        let created = created.into_iter().collect();
         Ok(Self {
             holds: Bytes::copy_from_slice(holds),
             held,
@@ -202,7 +239,12 @@ impl Index {
     }
 
     fn partial(holds: &[u8], size: usize) -> Self {
-        Self { holds: Bytes::copy_from_slice(holds), size, is_partial: true, ..Self::default() }
+        Self {
+            holds: Bytes::copy_from_slice(holds),
+            size,
+            is_partial: true,
+            ..Self::default()
+        }
     }
 
     fn follow_size(&mut self, event: &Event) {
@@ -210,19 +252,26 @@ impl Index {
         let changed = |sum: usize, of: fn(&KeyValue) -> usize| {
             (sum + put.map_or(0, of)).saturating_sub(event.previous.as_ref().map_or(0, of))
         };
-        (self.size, self.memory) = (changed(self.size, size_of_entry), changed(self.memory, memory_of_entry));
+        (self.size, self.memory) = (
+            changed(self.size, size_of_entry),
+            changed(self.memory, memory_of_entry),
+        );
     }
 
     /// Takes the index apart into its names and keys.
     fn into_entries(self) -> impl Iterator<Item = Bytes> {
         let available = self.available.into_contenders().map(|message| message.key);
-        self.held.into_iter().chain(self.created.into_keys()).chain(available)
+        self.held
+            .into_iter()
+            .chain(self.created.into_keys())
+            .chain(available)
     }
 
     fn add(&mut self, messages: &[u8], name: &[u8], created: Revision) {
         self.created.insert(Bytes::copy_from_slice(name), created);
         if !self.held.contains(name) {
-            self.available.insert(created, &[messages, name].concat(), 1);
+            self.available
+                .insert(created, &[messages, name].concat(), 1);
         }
     }
 
@@ -256,9 +305,11 @@ impl Index {
     }
 }
 
-/// The cost of reading a message or a hold, in bytes. It is not rounded, because all keys of a queue can be just below a step.
+/// The cost of reading a message or a hold, in bytes. It is not rounded, because all keys of a
+/// queue can be just below a step.
 fn size_of_entry(kv: &KeyValue) -> usize {
-    BYTES_OF_A_KEY + counted_bytes(kv).max(KEY_BYTE_SIZE * kv.key.len().clamp(KEY_BYTES.0, KEY_BYTES.1))
+    BYTES_OF_A_KEY
+        + counted_bytes(kv).max(KEY_BYTE_SIZE * kv.key.len().clamp(KEY_BYTES.0, KEY_BYTES.1))
 }
 
 /// Estimates the memory of a message or a hold in bytes. An index has up to two copies of its name.
@@ -285,7 +336,10 @@ mod tests {
                 ..KeyValue::default()
             })
         };
-        assert_eq!([size(30, 20), size(230, 20), size(280, 20), size(230, 793)], [768, 1432, 1532, 1535]);
+        assert_eq!(
+            [size(30, 20), size(230, 20), size(280, 20), size(230, 793)],
+            [768, 1432, 1532, 1535]
+        );
     }
 
     #[test]
@@ -294,28 +348,53 @@ mod tests {
         for queue in ["a/", "b/"] {
             messages.indexes.insert(queue.as_bytes(), Index::default());
             for number in 0..MEMORY_BYTES_MAX / 3 / memory_of_key(b"a/00000") {
-                let kv = KeyValue { key: format!("{queue}{number:05}").into(), ..KeyValue::default() };
-                messages.follow(&Event { kind: EventKind::Put, kv, previous: None });
+                let kv = KeyValue {
+                    key: format!("{queue}{number:05}").into(),
+                    ..KeyValue::default()
+                };
+                messages.follow(&Event {
+                    kind: EventKind::Put,
+                    kv,
+                    previous: None,
+                });
             }
         }
         messages.mark_as_used(b"a/");
         messages.evict();
-        assert_eq!([b"a/", b"b/"].map(|queue| messages.get(queue, b"").is_some()), [true, false]);
+        assert_eq!(
+            [b"a/", b"b/"].map(|queue| messages.get(queue, b"").is_some()),
+            [true, false]
+        );
     }
 
     #[test]
     fn later_events_free_a_dropped_index_in_steps() {
-        let names: Vec<Bytes> = (0..2 * FREED_BY_PUT).map(|number| number.to_string().into()).collect();
-        let index = |held: &[Bytes]| Index { held: held.iter().cloned().collect(), ..Index::default() };
+        let names: Vec<Bytes> = (0..2 * FREED_BY_PUT)
+            .map(|number| number.to_string().into())
+            .collect();
+        let index = |held: &[Bytes]| Index {
+            held: held.iter().cloned().collect(),
+            ..Index::default()
+        };
         let mut messages = AvailableMessages::new();
         messages.indexes.insert(b"a/", index(&names));
         messages.indexes.insert(b"a/b/", index(&[]));
         // The key is in too many queues, so the first event drops the outer index.
-        let kv = KeyValue { key: "a/b/c".into(), ..KeyValue::default() };
-        let event = Event { kind: EventKind::Put, kv, previous: None };
+        let kv = KeyValue {
+            key: "a/b/c".into(),
+            ..KeyValue::default()
+        };
+        let event = Event {
+            kind: EventKind::Put,
+            kv,
+            previous: None,
+        };
         for steps in 0..=2 {
             messages.follow(&event);
-            assert_eq!(names.iter().filter(|name| name.is_unique()).count(), steps * FREED_BY_PUT);
+            assert_eq!(
+                names.iter().filter(|name| name.is_unique()).count(),
+                steps * FREED_BY_PUT
+            );
         }
     }
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{
-    AlarmChange, AuthCommand, Change, Command, Event, EventKind, Identity, KeyRange, KeyValue, LeaseChange,
-    LeaseCheckpoint, LeaseId, Level, LogId, LogIndex, Proposal, Rejection, Revision, Right, RightSet, Rights, SetQuota,
-    Usage,
+    AlarmChange, AuthCommand, Change, Command, Event, EventKind, Identity, KeyRange, KeyValue,
+    LeaseChange, LeaseCheckpoint, LeaseId, Level, LogId, LogIndex, Proposal, Rejection, Revision,
+    Right, RightSet, Rights, SetQuota, Usage,
 };
 use recipes::sync::election_led;
 use recipes::{Guard, Ledger};
@@ -31,25 +31,29 @@ use crate::read::key_counts;
 use crate::read::scan::Merge;
 use crate::{DataSize, Fault, Machine, ReadError, Tenant};
 
-/// Maximum memory of the events of a write without a [turn](Proposal::has_turn), for users other than root. A small request can replace many large
-/// values, and the next flush writes them all as history.
+/// Maximum memory of the events of a write without a [turn](Proposal::has_turn), for users other
+/// than root. A small request can replace many large values, and the next flush writes them all as
+/// history.
 const SHORT_WRITE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Maximum TTL of a lease in seconds (etcd's figure). The edge checks it too; this check covers every entry.
+/// Maximum TTL of a lease in seconds (etcd's figure). The edge checks it too; this check covers
+/// every entry.
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
 
-/// Maximum [length](model::stored_key_bytes) in bytes of a key that a user other than root creates. The longest name of a recipe fits.
+/// Maximum [length](model::stored_key_bytes) in bytes of a key that a user other than root creates.
+/// The longest name of a recipe fits.
 ///
-/// Three such keys fit into a partition of a table's index. With longer keys, the top level of that index gets as large as the data. Flushes
-/// wait while fjall loads it after a merge.
+/// Three such keys fit into a partition of a table's index. With longer keys, the top level of that
+/// index gets as large as the data. Flushes wait while fjall loads it after a merge.
 const USER_KEY_BYTES_MAX: usize = 1900;
 
-/// Number of operations up to which a transaction is short. Each can read a value of more than a megabyte.
+/// Number of operations up to which a transaction is short. Each can read a value of more than a
+/// megabyte.
 const SHORT_OPERATIONS_MAX: usize = 16;
 
 impl Machine {
-    /// Whether a command has many operations, reads a range, or ends a lease with much data. Recipes are judged when they
-    /// have been decoded.
+    /// Whether a command has many operations, reads a range, or ends a lease with much data.
+    /// Recipes are judged when they have been decoded.
     fn may_take_long(&self, command: &Command) -> bool {
         match command {
             Command::Delete(delete) => delete.range.is_wide(),
@@ -61,7 +65,9 @@ impl Machine {
                 let leases = self.shared.leases.read();
                 // The end of a leadership reads all candidates.
                 leases.size(*id).weight() > DataSize::SMALL_LEASE_WEIGHT_MAX
-                    || leases.keys(*id).is_some_and(|keys| keys.iter().any(|key| election_led(key).is_some()))
+                    || leases
+                        .keys(*id)
+                        .is_some_and(|keys| keys.iter().any(|key| election_led(key).is_some()))
             }
             Command::Guarded { command, .. } => self.may_take_long(command),
             _ => false,
@@ -76,20 +82,32 @@ impl Machine {
         encoded: Bytes,
     ) -> Result<Result<Outcome, Rejection>, Fault> {
         group.entry_bytes = encoded.len();
-        let proposal =
-            Proposal::decode(encoded).map_err(|error| Fault::MalformedEntry { log_id, reason: error.to_string() })?;
+        let proposal = Proposal::decode(encoded).map_err(|error| Fault::MalformedEntry {
+            log_id,
+            reason: error.to_string(),
+        })?;
         let budget = Budget::limited(0);
-        let permitted = permit(&self.auth, &self.shared.leases, &proposal.identity, &proposal.command, &budget);
+        let permitted = permit(
+            &self.auth,
+            &self.shared.leases,
+            &proposal.identity,
+            &proposal.command,
+            &budget,
+        );
         if let Err(rejection) = permitted.and_then(|()| self.alarms.check(&proposal.command)) {
             return Ok(Err(rejection));
         }
         (group.now_ms, group.has_turn) = (proposal.proposed_at_ms, proposal.has_turn);
         group.checks_cost = COMMAND_COST_MAX - budget.left();
-        let result = work_if_long(self.may_take_long(&proposal.command), self.long_work, || {
-            let result = self.carry_out(group, (log_id, &proposal.identity), proposal.command);
-            self.queues.end_command();
-            result
-        });
+        let result = work_if_long(
+            self.may_take_long(&proposal.command),
+            self.long_work,
+            || {
+                let result = self.carry_out(group, (log_id, &proposal.identity), proposal.command);
+                self.queues.end_command();
+                result
+            },
+        );
         match result {
             Ok(outcome) => Ok(Ok(outcome)),
             Err(ReadError::Rejected(rejection)) => Ok(Err(rejection)),
@@ -104,14 +122,21 @@ impl Machine {
         (log_id, identity): (LogId, &Identity),
         command: Command,
     ) -> Result<Outcome, ReadError> {
-        let malformed = |error: recipes::CodecError| Fault::MalformedEntry { log_id, reason: error.to_string() };
+        let malformed = |error: recipes::CodecError| Fault::MalformedEntry {
+            log_id,
+            reason: error.to_string(),
+        };
         match command {
             Command::Put(put) => self.batch(group, identity, |batch| {
                 batch.check_put(&put)?;
                 batch.put(&put).map(Outcome::Put)
             }),
-            Command::Delete(delete) => self.batch(group, identity, |batch| batch.delete(&delete).map(Outcome::Delete)),
-            Command::Txn(txn) => self.batch(group, identity, |batch| txn::execute(batch, &txn).map(Outcome::Txn)),
+            Command::Delete(delete) => self.batch(group, identity, |batch| {
+                batch.delete(&delete).map(Outcome::Delete)
+            }),
+            Command::Txn(txn) => self.batch(group, identity, |batch| {
+                txn::execute(batch, &txn).map(Outcome::Txn)
+            }),
             Command::Recipe(encoded) => {
                 let is_release = recipes::Command::is_release(&encoded);
                 let recipe = recipes::Command::decode(encoded).map_err(malformed)?;
@@ -131,15 +156,28 @@ impl Machine {
             }
             Command::Compact { revision } => self.compact(group, revision).map_err(ReadError::from),
             Command::LeaseGrant { id, ttl, is_chosen } => {
-                let granted = Granted { id, ttl, key: None, owner: identity.lease_owner().into(), is_chosen };
+                let granted = Granted {
+                    id,
+                    ttl,
+                    key: None,
+                    owner: identity.lease_owner().into(),
+                    is_chosen,
+                };
                 let admitted = self.shared.leases.read().admit_leases(identity, 1);
                 admitted.or_else(|refusal| self.auth.permit_root(identity).map_err(|_| refusal))?;
                 self.grant(group, granted).map_err(ReadError::from)
             }
-            Command::LeaseTtl { id, ttl } => self.change_ttl(group, identity, id, ttl).map_err(ReadError::from),
+            Command::LeaseTtl { id, ttl } => self
+                .change_ttl(group, identity, id, ttl)
+                .map_err(ReadError::from),
             Command::LeaseRevoke { id } => self.end_lease(group, id, expiry::delete),
             Command::LeaseExpire { id, owner, .. } | Command::LeaseShorten { id, owner, .. }
-                if self.shared.leases.read().info(id).is_some_and(|lease| lease.owner != owner) =>
+                if self
+                    .shared
+                    .leases
+                    .read()
+                    .info(id)
+                    .is_some_and(|lease| lease.owner != owner) =>
             {
                 Err(Rejection::LeaseNotFound.into())
             }
@@ -147,26 +185,33 @@ impl Machine {
                 Ok(self.checkpoint(group, &[LeaseCheckpoint { id, remaining }]))
             }
             Command::LeaseExpire { id, stay, .. } => {
-                self.end_lease(group, id, |batch, queues, keys| expiry::expire(batch, queues, (id, stay), keys))
+                self.end_lease(group, id, |batch, queues, keys| {
+                    expiry::expire(batch, queues, (id, stay), keys)
+                })
             }
             Command::LeaseCheckpoint(checkpoints) => Ok(self.checkpoint(group, &checkpoints)),
             Command::Alarm(change) => self.change_alarms(change).map_err(ReadError::from),
             Command::Downgrade { target } => {
                 // A copy, because the fact outlives the log entry.
                 let target = target.map(|target| Bytes::copy_from_slice(&target));
-                Ok(Outcome::Downgrade { before: downgrade::change(&mut self.facts, target) })
+                Ok(Outcome::Downgrade {
+                    before: downgrade::change(&mut self.facts, target),
+                })
             }
             Command::Cluster(note) => {
                 cluster_note::note(&mut self.facts, &note);
                 Ok(Outcome::Nothing)
             }
-            Command::Auth(command) => self.change_auth(group, log_id, command).map_err(ReadError::from),
+            Command::Auth(command) => self
+                .change_auth(group, log_id, command)
+                .map_err(ReadError::from),
             Command::SetQuota(change) => self.set_quota(group, &change).map_err(ReadError::from),
             Command::RaiseLevel(level) => self.raise_level(level).map_err(ReadError::from),
         }
     }
 
-    /// Refuses a command whose guards do not hold, unless it repeats a request that was executed while they did.
+    /// Refuses a command whose guards do not hold, unless it repeats a request that was executed
+    /// while they did.
     fn check_claims(
         &mut self,
         group: &mut Group,
@@ -174,8 +219,12 @@ impl Machine {
         guards: &[Guard],
         command: &Command,
     ) -> Result<(), ReadError> {
-        let caller = Caller { identity, rights: self.auth.present_rights(identity)? };
-        let mut batch = WriteBatch::new(&group.view, &self.shared.leases).within(group.budget(caller.rights));
+        let caller = Caller {
+            identity,
+            rights: self.auth.present_rights(identity)?,
+        };
+        let mut batch =
+            WriteBatch::new(&group.view, &self.shared.leases).within(group.budget(caller.rights));
         let mut ledger = BatchLedger {
             batch: &mut batch,
             queues: &mut self.queues,
@@ -198,13 +247,16 @@ impl Machine {
         group.checks_cost += batch.take_cost();
         match broken {
             None => Ok(()),
-            Some((guard, current)) => {
-                Err(Rejection::ClaimNotHeld { guard: u8::try_from(guard).unwrap_or(u8::MAX), current }.into())
+            Some((guard, current)) => Err(Rejection::ClaimNotHeld {
+                guard: u8::try_from(guard).unwrap_or(u8::MAX),
+                current,
             }
+            .into()),
         }
     }
 
-    /// Lets `command` write a batch and commits it, unless the command is refused or would exceed a limit.
+    /// Lets `command` write a batch and commits it, unless the command is refused or would exceed a
+    /// limit.
     fn batch(
         &mut self,
         group: &mut Group,
@@ -213,9 +265,14 @@ impl Machine {
     ) -> Result<Outcome, ReadError> {
         let auth = Arc::clone(&self.auth);
         let rights = auth.present_rights(identity)?;
-        let (outcome, written) = self.write(group, Caller { identity, rights }, |batch, _| command(batch))?;
+        let (outcome, written) = self.write(group, Caller { identity, rights }, |batch, _| {
+            command(batch)
+        })?;
         if !rights.is_all() {
-            written.events.iter().try_for_each(|event| refuse_forgery(&event.kv.key, event.kv.lease))?;
+            written
+                .events
+                .iter()
+                .try_for_each(|event| refuse_forgery(&event.kv.key, event.kv.lease))?;
             self.shared.leases.read().admit(&written.events, identity)?;
         }
         self.shared.tenants.read().admit(&written.events)?;
@@ -230,15 +287,18 @@ impl Machine {
         command: impl FnOnce(&mut WriteBatch<'_>, &mut Queues) -> Result<Outcome, ReadError>,
     ) -> Result<(Outcome, Written), ReadError> {
         let budget = group.budget(rights);
-        let mut batch = WriteBatch::new(&group.view, &self.shared.leases).proposed_at(group.now_ms).within(budget);
+        let mut batch = WriteBatch::new(&group.view, &self.shared.leases)
+            .proposed_at(group.now_ms)
+            .within(budget);
         if !group.has_turn {
             batch.end_lines_left.set(expiry::SHORT_END_WEIGHT);
         }
         let outcome = command(&mut batch, &mut self.queues)?;
         expiry::end_without_key(&mut batch, &mut self.queues, identity, rights)?;
         let (mut written, budget) = batch.finish();
-        let is_too_long =
-            |event: &Event| event.is_create() && model::stored_key_bytes(&event.kv.key) > USER_KEY_BYTES_MAX;
+        let is_too_long = |event: &Event| {
+            event.is_create() && model::stored_key_bytes(&event.kv.key) > USER_KEY_BYTES_MAX
+        };
         if !rights.is_all() {
             if written.events.iter().any(is_too_long) {
                 return Err(Rejection::RequestTooLarge.into());
@@ -248,10 +308,17 @@ impl Machine {
             leases.permit_verbatim(&written.events, &written.ended, identity, rights, &budget)?;
             leases.permit_spanning(&written.events, identity, rights)?;
             let charged = leases.leases_to_charge(&written.events, identity);
-            let granted = written.granted.iter().filter(|granted| !granted.owner.is_empty()).count();
+            let granted = written
+                .granted
+                .iter()
+                .filter(|granted| !granted.owner.is_empty())
+                .count();
             leases.admit_leases(identity, granted + charged.len())?;
-            written.charged = (!charged.is_empty()).then(|| (charged, identity.owner().into_owned()));
-            let is_large = || written.events.iter().map(memory_of_event).sum::<usize>() > SHORT_WRITE_BYTES_MAX;
+            written.charged =
+                (!charged.is_empty()).then(|| (charged, identity.owner().into_owned()));
+            let is_large = || {
+                written.events.iter().map(memory_of_event).sum::<usize>() > SHORT_WRITE_BYTES_MAX
+            };
             if !group.has_turn && !identity.is_cluster() && is_large() {
                 return Err(Rejection::NeedsTurn.into());
             }
@@ -261,7 +328,12 @@ impl Machine {
 
     /// Applies the writes of a command to the state.
     fn take_in(&mut self, group: &mut Group, written: Written) -> Result<(), Rejection> {
-        let Written { events, granted, ended, charged } = written;
+        let Written {
+            events,
+            granted,
+            ended,
+            charged,
+        } = written;
         if let Some((ids, client)) = charged {
             let mut leases = self.shared.leases.write();
             ids.into_iter().for_each(|id| leases.charge(id, &client));
@@ -273,7 +345,9 @@ impl Machine {
             self.shared.leases.write().follow(&ended, &events);
         }
         self.commit(group, events);
-        group.leases.extend(ended.into_iter().map(|id| LeaseChange::Revoked { id }));
+        group
+            .leases
+            .extend(ended.into_iter().map(|id| LeaseChange::Revoked { id }));
         Ok(())
     }
 
@@ -285,8 +359,17 @@ impl Machine {
         is_release: bool,
     ) -> Result<(Outcome, Written), ReadError> {
         let auth = Arc::clone(&self.auth);
-        let of_timer = if identity.is_cluster() && auth.enabled { rights_of_timer(recipe) } else { None };
-        let caller = Caller { identity, rights: of_timer.as_ref().map_or_else(|| auth.present_rights(identity), Ok)? };
+        let of_timer = if identity.is_cluster() && auth.enabled {
+            rights_of_timer(recipe)
+        } else {
+            None
+        };
+        let caller = Caller {
+            identity,
+            rights: of_timer
+                .as_ref()
+                .map_or_else(|| auth.present_rights(identity), Ok)?,
+        };
         let required = recipe.permission();
         let is_space_used_up = self.alarms.is_space_used_up();
         self.write(group, caller, |batch, queues| {
@@ -312,12 +395,21 @@ impl Machine {
         })
     }
 
-    fn change_auth(&mut self, group: &mut Group, log_id: LogId, command: AuthCommand) -> Result<Outcome, Rejection> {
+    fn change_auth(
+        &mut self,
+        group: &mut Group,
+        log_id: LogId,
+        command: AuthCommand,
+    ) -> Result<Outcome, Rejection> {
         self.auth.check(&command)?;
         if let AuthCommand::UserDelete { name } = &command {
             self.shared.leases.write().disown(name);
         }
-        group.auth.extend(Arc::make_mut(&mut self.auth).execute(command, log_id.index, &mut self.facts));
+        group.auth.extend(Arc::make_mut(&mut self.auth).execute(
+            command,
+            log_id.index,
+            &mut self.facts,
+        ));
         Ok(Outcome::AuthChanged)
     }
 
@@ -328,14 +420,18 @@ impl Machine {
         let tenant = match (change.quota, known) {
             (Some(quota), Some(known)) => Some(Tenant { quota, ..known }),
             // Without the lock, because this reads the whole namespace.
-            (Some(quota), None) => Some(Tenant { quota, usage: usage_of(&name, &group.view)? }),
+            (Some(quota), None) => Some(Tenant {
+                quota,
+                usage: usage_of(&name, &group.view)?,
+            }),
             (None, _) => None,
         };
         self.shared.tenants.write().set(name, tenant);
         Ok(Outcome::QuotaSet)
     }
 
-    /// A build that does not support the new level ends here, because it may not understand the following entries.
+    /// A build that does not support the new level ends here, because it may not understand the
+    /// following entries.
     fn raise_level(&mut self, level: Level) -> Result<Outcome, Fault> {
         // An old log may contain a level that this build no longer supports.
         let level = level.max(Level::OLDEST);
@@ -350,19 +446,31 @@ impl Machine {
             return;
         }
         detach_from_entry(&mut events, group.entry_bytes);
-        let change = Change { revision: self.head.revision.next(), events: events.into() };
+        let change = Change {
+            revision: self.head.revision.next(),
+            events: events.into(),
+        };
         if !self.shared.tenants.read().is_empty() {
             let mut tenants = self.shared.tenants.write();
             change.events.iter().for_each(|event| tenants.follow(event));
         }
-        let (mut live, mut superseded) = (0, 0);
+        let mut live = 0;
+        let mut superseded = 0;
         self.queues.follow_change(&change.events, group.now_ms);
         for event in &*change.events {
-            live += if event.kind == EventKind::Put { size(&event.kv) } else { 0 };
+            live += if event.kind == EventKind::Put {
+                size(&event.kv)
+            } else {
+                0
+            };
             superseded += event.previous.as_ref().map_or(0, size);
         }
         self.history_bytes.add(change.revision, superseded);
-        self.head.live_bytes = self.head.live_bytes.wrapping_add(live).wrapping_sub(superseded);
+        self.head.live_bytes = self
+            .head
+            .live_bytes
+            .wrapping_add(live)
+            .wrapping_sub(superseded);
         group.view.layers.active.add(&change);
         // After the change has been added, so that readers can subtract it.
         if key_counts::is_counted(&change) {
@@ -379,7 +487,9 @@ impl Machine {
         }
         // The first compaction may name revision zero, which compacts nothing.
         let is_first = self.head.compact_revision == Revision::ZERO;
-        if revision < self.head.compact_revision || (revision == self.head.compact_revision && !is_first) {
+        if revision < self.head.compact_revision
+            || (revision == self.head.compact_revision && !is_first)
+        {
             return Err(Rejection::Compacted);
         }
         self.head.compact_revision = revision;
@@ -389,12 +499,25 @@ impl Machine {
     }
 
     fn grant(&mut self, group: &mut Group, granted: Granted) -> Result<Outcome, Rejection> {
-        let Granted { id, ttl, key, owner, is_chosen } = granted;
+        let Granted {
+            id,
+            ttl,
+            key,
+            owner,
+            is_chosen,
+        } = granted;
         if ttl > LEASE_TTL_MAX {
             return Err(Rejection::LeaseTtlTooLarge);
         }
-        let index = LogIndex::new(self.head.applied.map_or(0, |previous| previous.index.get() + 1));
-        self.shared.leases.write().grant(id, ttl, key, &owner, is_chosen, index)?;
+        let index = LogIndex::new(
+            self.head
+                .applied
+                .map_or(0, |previous| previous.index.get() + 1),
+        );
+        self.shared
+            .leases
+            .write()
+            .grant(id, ttl, key, &owner, is_chosen, index)?;
         group.leases.push(LeaseChange::Granted { id, ttl });
         Ok(Outcome::LeaseGranted { id, ttl })
     }
@@ -428,11 +551,20 @@ impl Machine {
         id: LeaseId,
         part: impl FnOnce(&mut WriteBatch<'_>, &mut Queues, &BTreeSet<Bytes>) -> Result<(), ReadError>,
     ) -> Result<Outcome, ReadError> {
-        let keys = self.shared.leases.read().keys(id).ok_or(Rejection::LeaseNotFound)?;
-        if !group.has_turn && self.shared.leases.read().size(id).weight() > expiry::SHORT_END_WEIGHT {
+        let keys = self
+            .shared
+            .leases
+            .read()
+            .keys(id)
+            .ok_or(Rejection::LeaseNotFound)?;
+        if !group.has_turn && self.shared.leases.read().size(id).weight() > expiry::SHORT_END_WEIGHT
+        {
             return Err(Rejection::NeedsTurn.into());
         }
-        let cluster = Caller { identity: &Identity::cluster(), rights: Rights::all() };
+        let cluster = Caller {
+            identity: &Identity::cluster(),
+            rights: Rights::all(),
+        };
         let (outcome, written) = self.write(group, cluster, |batch, queues| {
             batch.end_lease(id);
             part(batch, queues, &keys).map(|()| Outcome::LeaseRevoked)
@@ -451,23 +583,33 @@ impl Machine {
         let mut leases = self.shared.leases.write();
         for LeaseCheckpoint { id, remaining } in checkpoints.iter().copied() {
             if leases.checkpoint(id, remaining) {
-                group.leases.push(LeaseChange::Checkpointed { id, remaining });
+                group
+                    .leases
+                    .push(LeaseChange::Checkpointed { id, remaining });
             }
         }
         Outcome::LeasesCheckpointed
     }
 }
 
-/// The rights of a command that ends a timer. Clients can forge the records that it follows, so it has the limits of a user
-/// other than root, and only the keys that it needs.
+/// The rights of a command that ends a timer. Clients can forge the records that it follows, so it
+/// has the limits of a user other than root, and only the keys that it needs.
 fn rights_of_timer(recipe: &recipes::Command) -> Option<Rights> {
     let rights = RightSet::of(&[Right::Read, Right::Write]);
-    let granted: Vec<_> = recipe.keys_of_timer()?.into_iter().map(|range| (rights, range)).collect();
+    let granted: Vec<_> = recipe
+        .keys_of_timer()?
+        .into_iter()
+        .map(|range| (rights, range))
+        .collect();
     Some(Rights::new(false, &granted))
 }
 
 fn concerns_lease(event: &Event) -> bool {
-    event.kv.lease.is_some() || event.previous.as_ref().is_some_and(|previous| previous.lease.is_some())
+    event.kv.lease.is_some()
+        || event
+            .previous
+            .as_ref()
+            .is_some_and(|previous| previous.lease.is_some())
 }
 
 fn size(kv: &KeyValue) -> u64 {
@@ -477,7 +619,8 @@ fn size(kv: &KeyValue) -> u64 {
 /// Measures a namespace by reading all its keys.
 fn usage_of(name: &[u8], view: &ReadView) -> Result<Usage, Fault> {
     let prefix = Bytes::from([b"/", name, b"/"].concat());
-    let (range, skip) = (KeyRange::prefix(prefix.clone()), prefix.len());
+    let range = KeyRange::prefix(prefix.clone());
+    let skip = prefix.len();
     let mut usage = Usage::default();
     for found in Merge::open(view, &range, view.revision) {
         let kv = found?.into_kv()?;

@@ -1,7 +1,7 @@
 //! Dropped indexes, which the machine frees in small steps.
 //!
-//! One command can drop indexes of millions of keys, and freeing them takes seconds. So each later addition to an index
-//! frees at least as much as it adds.
+//! One command can drop indexes of millions of keys, and freeing them takes seconds. So each later
+//! addition to an index frees at least as much as it adds.
 
 use std::fmt;
 
@@ -23,9 +23,14 @@ impl Discarded {
         self.0.push(Box::new(entries.map(drop)));
     }
 
-    /// Frees entries for an event. A delete adds no memory and frees just one entry, because one command can have very many deletes.
+    /// Frees entries for an event. A delete adds no memory and frees just one entry, because one
+    /// command can have very many deletes.
     pub(super) fn free_for(&mut self, event: &Event) {
-        self.free(if event.kind == EventKind::Put { FREED_BY_PUT } else { 1 });
+        self.free(if event.kind == EventKind::Put {
+            FREED_BY_PUT
+        } else {
+            1
+        });
     }
 
     /// Frees up to `count` entries.

@@ -1,10 +1,11 @@
-//! The end of a lease. All its keys are deleted in one revision. A lease that was granted for one key ends when that
-//! key is deleted. When a session expires, the locks that it held stay taken for the lock delay in the session's record
-//! (`recipes::LockDelay`), on a lease of their own.
+//! The end of a lease. All its keys are deleted in one revision. A lease that was granted for one
+//! key ends when that key is deleted. When a session expires, the locks that it held stay taken for
+//! the lock delay in the session's record (`recipes::LockDelay`), on a lease of their own.
 //!
-//! Such a lock's key is rewritten, not deleted, so all clients that wait for its deletion keep waiting. Everything is
-//! decided when the end is applied, so a claim that was made just before counts. The successor of a priority election's
-//! leader is also chosen here, so no candidate has to notice the end.
+//! Such a lock's key is rewritten, not deleted, so all clients that wait for its deletion keep
+//! waiting. Everything is decided when the end is applied, so a claim that was made just before
+//! counts. The successor of a priority election's leader is also chosen here, so no candidate has
+//! to notice the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,42 +19,54 @@ use crate::budget::{COMMAND_COST_MAX, COST_MAX, DELETE_COST, LINE_COST};
 use crate::read::lookup;
 use crate::{DataSize, Fault, ReadError};
 
-/// Maximum number of locks of a session that stay taken for its lock delay. Further ones are free at once.
+/// Maximum number of locks of a session that stay taken for its lock delay. Further ones are free
+/// at once.
 const DELAYED_LOCKS_MAX: usize = 10_000;
 
-/// Maximum size in bytes of the keys of the claims that are examined for the lock delay. Further locks are free at once.
+/// Maximum size in bytes of the keys of the claims that are examined for the lock delay. Further
+/// locks are free at once.
 const DELAYED_KEY_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// Maximum size in bytes of the values that delayed locks keep. Further locks stay taken without their values.
+/// Maximum size in bytes of the values that delayed locks keep. Further locks stay taken without
+/// their values.
 const DELAYED_VALUE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// Maximum number of keys that are examined as the record of a session. Clients can attach others with similar names.
+/// Maximum number of keys that are examined as the record of a session. Clients can attach others
+/// with similar names.
 const SESSION_RECORDS_MAX: usize = 16;
 
-/// Maximum size of the values that are examined as records of claims on several lines. Parsing them can take 0.2 s.
+/// Maximum size of the values that are examined as records of claims on several lines. Parsing them
+/// can take 0.2 s.
 const RECORD_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Number of keys on ending leases that use up the budget of a command, with [`ENDED_LEASE_KEYS`] for each lease. The trip of
-/// the largest cyclic barrier just fits.
+/// Number of keys on ending leases that use up the budget of a command, with [`ENDED_LEASE_KEYS`]
+/// for each lease. The trip of the largest cyclic barrier just fits.
 const ENDED_KEYS_MAX: usize = if cfg!(test) { 100 } else { 26_000 };
 
 /// Number of keys that cost as much as the end of a lease.
 const ENDED_LEASE_KEYS: usize = 4;
 
-/// Maximum number of further keys that one command of a user deletes with several leases. The member reads them one by one, as the keys of
-/// one lease.
-const FURTHER_KEYS_MAX: i64 = if cfg!(test) { 60 } else { DataSize::USER_LEASE_KEYS_MAX };
+/// Maximum number of further keys that one command of a user deletes with several leases. The
+/// member reads them one by one, as the keys of one lease.
+const FURTHER_KEYS_MAX: i64 = if cfg!(test) {
+    60
+} else {
+    DataSize::USER_LEASE_KEYS_MAX
+};
 
 /// Weight of the lines that the end of a lease examines, from which they make that end long.
 const LONG_LINES_WEIGHT: i64 = LINE_WEIGHT_MAX / 25;
 
-/// Maximum [weight](DataSize::weight) of a lease that a command without a [turn](model::Proposal::has_turn) revokes. The lines that such a
-/// command examines for the ends of leases have the same limit.
+/// Maximum [weight](DataSize::weight) of a lease that a command without a
+/// [turn](model::Proposal::has_turn) revokes. The lines that such a command examines for the ends
+/// of leases have the same limit.
 ///
-/// A member estimates both before it proposes the command. But a single write can lengthen the ends of all leases that wait behind it.
+/// A member estimates both before it proposes the command. But a single write can lengthen the ends
+/// of all leases that wait behind it.
 pub(crate) const SHORT_END_WEIGHT: i64 = LINE_WEIGHT_MAX / 200;
 
-/// Maximum weight of an expired session and all lines that its end examines. The session counts twice, because its locks are rewritten.
+/// Maximum weight of an expired session and all lines that its end examines. The session counts
+/// twice, because its locks are rewritten.
 const EXAMINED_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 4;
 
 /// Weight of the search for a line. The end of a session examines at most 2,000 lines.
@@ -71,13 +84,22 @@ const ELECTION_WEIGHT: i64 = CANDIDATES_WEIGHT_MAX / 1000;
 /// The sessions of the next leaders, by the keys of the leaderships.
 type Succession = BTreeMap<Bytes, LeaseId>;
 
-/// The estimated work for the lines that the end of a lease with these keys examines, in thousandths of [`LONG_LINES_WEIGHT`]. These lines
-/// are the candidates of its elections, and the claims of its delayed locks. The result is 1,000 only if they are certainly long.
-pub(crate) fn lines_per_mille(batch: &WriteBatch<'_>, lease: LeaseId, keys: &BTreeSet<Bytes>) -> i64 {
+/// The estimated work for the lines that the end of a lease with these keys examines, in
+/// thousandths of [`LONG_LINES_WEIGHT`]. These lines are the candidates of its elections, and the
+/// claims of its delayed locks. The result is 1,000 only if they are certainly long.
+pub(crate) fn lines_per_mille(
+    batch: &WriteBatch<'_>,
+    lease: LeaseId,
+    keys: &BTreeSet<Bytes>,
+) -> i64 {
     // If the record cannot be read, the end fails too.
     let delay = lock_delay(batch, lease, keys).ok().flatten();
-    let lines = keys.iter().filter_map(|key| sync::candidates_for(key).or_else(|| delay.as_ref()?.line_of(key, lease)));
-    let (shared, mut certain, mut possible) = (&batch.view().shared, 0, 0);
+    let lines = keys.iter().filter_map(|key| {
+        sync::candidates_for(key).or_else(|| delay.as_ref()?.line_of(key, lease))
+    });
+    let shared = &batch.view().shared;
+    let mut certain = 0;
+    let mut possible = 0;
     for line in lines {
         let is_followed = shared.queue_heads.is_followed(&line);
         let range = KeyRange::prefix(line);
@@ -94,7 +116,11 @@ pub(crate) fn lines_per_mille(batch: &WriteBatch<'_>, lease: LeaseId, keys: &BTr
 }
 
 /// Deletes the keys of a lease.
-pub(crate) fn delete(batch: &mut WriteBatch<'_>, queues: &mut Queues, keys: &BTreeSet<Bytes>) -> Result<(), ReadError> {
+pub(crate) fn delete(
+    batch: &mut WriteBatch<'_>,
+    queues: &mut Queues,
+    keys: &BTreeSet<Bytes>,
+) -> Result<(), ReadError> {
     let mut weight_left = CANDIDATES_WEIGHT_MAX;
     let succession = succession(batch, queues, keys, &mut weight_left)?;
     delete_all(batch, keys, &succession)
@@ -113,8 +139,8 @@ fn delete_all<'k>(
     })
 }
 
-/// Ends the leases whose own key the command has deleted or moved, and deletes their other keys. `identity` and `rights` are
-/// those of the command's client.
+/// Ends the leases whose own key the command has deleted or moved, and deletes their other keys.
+/// `identity` and `rights` are those of the command's client.
 pub(crate) fn end_without_key(
     batch: &mut WriteBatch<'_>,
     queues: &mut Queues,
@@ -126,19 +152,37 @@ pub(crate) fn end_without_key(
         return Ok(());
     }
     // The budget comes first, because it also bounds the check of the rights to these keys.
-    let all: DataSize = leases.iter().map(|lease| batch.leases().read().size(*lease)).sum();
+    let all: DataSize = leases
+        .iter()
+        .map(|lease| batch.leases().read().size(*lease))
+        .sum();
     let keys = usize::try_from(all.keys).unwrap_or(0) + ENDED_LEASE_KEYS * leases.len();
     let for_keys = keys * (COMMAND_COST_MAX / ENDED_KEYS_MAX);
-    batch.budget().spend(for_keys.max(DELETE_COST * all.units()));
+    batch
+        .budget()
+        .spend(for_keys.max(DELETE_COST * all.units()));
     batch.budget().check()?;
-    leases.retain(|lease| batch.leases().read().ends_for(*lease, identity, rights, |key| !batch.has_written(key)));
+    leases.retain(|lease| {
+        batch
+            .leases()
+            .read()
+            .ends_for(*lease, identity, rights, |key| !batch.has_written(key))
+    });
     leases.iter().for_each(|lease| batch.end_lease(*lease));
     if batch.uses_ending_lease() {
         return Err(Rejection::LeaseNotFound.into());
     }
-    let attached: Vec<_> = leases.iter().filter_map(|lease| batch.leases().read().keys(*lease)).collect();
+    let attached: Vec<_> = leases
+        .iter()
+        .filter_map(|lease| batch.leases().read().keys(*lease))
+        .collect();
     let mut weight_left = CANDIDATES_WEIGHT_MAX.min((batch.budget().left() / LINE_COST) as i64);
-    let succession = succession(batch, queues, attached.iter().flat_map(|keys| keys.iter()), &mut weight_left)?;
+    let succession = succession(
+        batch,
+        queues,
+        attached.iter().flat_map(|keys| keys.iter()),
+        &mut weight_left,
+    )?;
     let mut size = DataSize::default();
     for (keys, lease) in attached.iter().zip(&leases) {
         let rest: Vec<&Bytes> = keys.iter().filter(|key| !batch.has_written(key)).collect();
@@ -147,7 +191,11 @@ pub(crate) fn end_without_key(
         }
         // The data on one lease is limited when it is attached.
         let is_first = size == DataSize::default();
-        size = size + DataSize { keys: rest.len() as i64, ..batch.leases().read().size(*lease) };
+        size = size
+            + DataSize {
+                keys: rest.len() as i64,
+                ..batch.leases().read().size(*lease)
+            };
         let has_many_keys = size.keys > FURTHER_KEYS_MAX && !rights.is_all();
         if !is_first && (has_many_keys || size.weight() > COST_MAX as i64) {
             return Err(Rejection::RequestTooLarge.into());
@@ -157,8 +205,8 @@ pub(crate) fn end_without_key(
     Ok(())
 }
 
-/// The next leaders of the elections whose leaderships are among these keys of ending leases. An election with too many
-/// candidates gets no leader here: its waiting candidates fill the vacancy.
+/// The next leaders of the elections whose leaderships are among these keys of ending leases. An
+/// election with too many candidates gets no leader here: its waiting candidates fill the vacancy.
 fn succession<'k>(
     batch: &WriteBatch<'_>,
     queues: &mut Queues,
@@ -166,15 +214,25 @@ fn succession<'k>(
     weight_left: &mut i64,
 ) -> Result<Succession, ReadError> {
     let mut succession = Succession::new();
-    let elections = keys.into_iter().filter_map(|key| Some((key, sync::candidates_for(key)?)));
-    let elections: Vec<_> = elections.filter(|(key, _)| !batch.has_written(key)).collect();
+    let elections = keys
+        .into_iter()
+        .filter_map(|key| Some((key, sync::candidates_for(key)?)));
+    let elections: Vec<_> = elections
+        .filter(|(key, _)| !batch.has_written(key))
+        .collect();
     let mut budget = LineBudget::new(weight_left, elections.len(), ELECTION_WEIGHT);
     for (leadership, folder) in elections {
-        let Some(line) = budget.examine_next(batch, queues, &folder)? else { continue };
+        let Some(line) = budget.examine_next(batch, queues, &folder)? else {
+            continue;
+        };
         // The line has the keys before the command.
         let stays = |lease| {
             let key = contender_key(&folder, lease);
-            let is_kept = || batch.get(&key).is_ok_and(|now| now.is_some_and(|now| now.lease == lease));
+            let is_kept = || {
+                batch
+                    .get(&key)
+                    .is_ok_and(|now| now.is_some_and(|now| now.lease == lease))
+            };
             !batch.is_ending(lease) && (!batch.has_written(&key) || is_kept())
         };
         if let Some(next) = sync::successor(&line.queue, &folder, stays) {
@@ -184,8 +242,9 @@ fn succession<'k>(
     Ok(succession)
 }
 
-/// The weight that the ends of leases may examine in several lines. Half of it is reserved in equal shares, because the lines have different
-/// writers. So a long line cannot use up the share of a later one.
+/// The weight that the ends of leases may examine in several lines. Half of it is reserved in equal
+/// shares, because the lines have different writers. So a long line cannot use up the share of a
+/// later one.
 struct LineBudget<'w> {
     left: &'w mut i64,
     /// Reserved weight of each line.
@@ -200,7 +259,12 @@ impl<'w> LineBudget<'w> {
     fn new(left: &'w mut i64, lines: usize, search: i64) -> Self {
         let lines = lines.max(1) as i64;
         let share = (*left).max(0) / 2 / lines;
-        Self { left, share, reserved: share * lines, search }
+        Self {
+            left,
+            share,
+            reserved: share * lines,
+            search,
+        }
     }
 
     /// Returns the next line, or `None` if it is too heavy.
@@ -211,7 +275,9 @@ impl<'w> LineBudget<'w> {
         prefix: &Bytes,
     ) -> Result<Option<&'q Line>, ReadError> {
         self.reserved -= self.share;
-        let search = self.search.saturating_mul(1 + (prefix.len() / SEARCH_BYTES) as i64);
+        let search = self
+            .search
+            .saturating_mul(1 + (prefix.len() / SEARCH_BYTES) as i64);
         let weight_max = *self.left - self.reserved - search;
         if weight_max <= 0 {
             return Ok(None);
@@ -219,7 +285,9 @@ impl<'w> LineBudget<'w> {
         let before_turn = batch.end_lines_left.get();
         let line = match queues.get(batch, prefix, weight_max.min(before_turn)) {
             Ok(line) => Some(line),
-            Err(ReadError::Rejected(_)) if before_turn < weight_max => return Err(Rejection::NeedsTurn.into()),
+            Err(ReadError::Rejected(_)) if before_turn < weight_max => {
+                return Err(Rejection::NeedsTurn.into());
+            }
             Err(ReadError::Rejected(_)) => None,
             Err(fault) => return Err(fault),
         };
@@ -238,14 +306,17 @@ fn end(batch: &mut WriteBatch<'_>, kv: KeyValue, succession: &Succession) {
     }
 }
 
-/// Deletes the keys of an expired lease, except the locks that stay taken. They move to the lease `stay`.
+/// Deletes the keys of an expired lease, except the locks that stay taken. They move to the lease
+/// `stay`.
 pub(crate) fn expire(
     batch: &mut WriteBatch<'_>,
     queues: &mut Queues,
     (lease, stay): (LeaseId, LeaseId),
     attached: &BTreeSet<Bytes>,
 ) -> Result<(), ReadError> {
-    let Some(delay) = lock_delay(batch, lease, attached)? else { return delete(batch, queues, attached) };
+    let Some(delay) = lock_delay(batch, lease, attached)? else {
+        return delete(batch, queues, attached);
+    };
     let mut keys = Vec::with_capacity(attached.len());
     lookup::for_each(batch.view(), attached, |kv| {
         keys.push(kv);
@@ -255,13 +326,25 @@ pub(crate) fn expire(
     let for_candidates = for_lines.min(CANDIDATES_WEIGHT_MAX);
     let mut unused = for_candidates;
     let succession = succession(batch, queues, attached, &mut unused)?;
-    let staying = held(batch, queues, &delay, lease, &keys, for_lines - for_candidates + unused)?;
+    let staying = held(
+        batch,
+        queues,
+        &delay,
+        lease,
+        &keys,
+        for_lines - for_candidates + unused,
+    )?;
     if !staying.is_empty() {
         if batch.lease_ttl(stay).is_some() {
             return Err(Rejection::LeaseExists.into());
         }
         // The owner of the session may free its locks early.
-        let owner = batch.leases().read().info(lease).map(|expired| expired.owner).unwrap_or_default();
+        let owner = batch
+            .leases()
+            .read()
+            .info(lease)
+            .map(|expired| expired.owner)
+            .unwrap_or_default();
         batch.grant_lease(stay, delay.seconds.into(), None, &owner);
     }
     batch.reserve(keys.len());
@@ -269,7 +352,11 @@ pub(crate) fn expire(
     for kv in keys {
         if staying.contains(&kv.key) {
             value_bytes += kv.value.len();
-            let value = recipes::ended(if value_bytes <= DELAYED_VALUE_BYTES_MAX { &kv.value } else { b"" });
+            let value = recipes::ended(if value_bytes <= DELAYED_VALUE_BYTES_MAX {
+                &kv.value
+            } else {
+                b""
+            });
             batch.replace_live(kv, value, stay);
         } else {
             end(batch, kv, &succession);
@@ -278,8 +365,14 @@ pub(crate) fn expire(
     Ok(())
 }
 
-fn lock_delay(batch: &WriteBatch<'_>, lease: LeaseId, keys: &BTreeSet<Bytes>) -> Result<Option<LockDelay>, Fault> {
-    let records = keys.iter().filter(|key| recipes::is_session_record(key, lease));
+fn lock_delay(
+    batch: &WriteBatch<'_>,
+    lease: LeaseId,
+    keys: &BTreeSet<Bytes>,
+) -> Result<Option<LockDelay>, Fault> {
+    let records = keys
+        .iter()
+        .filter(|key| recipes::is_session_record(key, lease));
     for key in records.take(SESSION_RECORDS_MAX) {
         let record = batch.get(key)?.filter(recipes::has_own_settings);
         if let Some(delay) = record.and_then(|record| LockDelay::read(key, &record.value)) {
@@ -289,8 +382,9 @@ fn lock_delay(batch: &WriteBatch<'_>, lease: LeaseId, keys: &BTreeSet<Bytes>) ->
     Ok(None)
 }
 
-/// The keys of the locks that the session held: those at the front of their lines, without those of claims on several
-/// lines that still waited. A claim counts as held if its line or its record is too long to read.
+/// The keys of the locks that the session held: those at the front of their lines, without those of
+/// claims on several lines that still waited. A claim counts as held if its line or its record is
+/// too long to read.
 fn held(
     batch: &WriteBatch<'_>,
     queues: &mut Queues,
@@ -300,7 +394,9 @@ fn held(
     mut weight_left: i64,
 ) -> Result<BTreeSet<Bytes>, ReadError> {
     let mut held = BTreeSet::new();
-    let claims = keys.iter().filter_map(|KeyValue { key, .. }| Some((key, delay.line_of(key, lease)?)));
+    let claims = keys
+        .iter()
+        .filter_map(|KeyValue { key, .. }| Some((key, delay.line_of(key, lease)?)));
     let mut key_bytes = 0;
     let claims = claims.take_while(|(key, _)| {
         key_bytes += key.len();
@@ -318,14 +414,26 @@ fn held(
         return Ok(held);
     }
     let mut bytes = 0;
-    // Clients without a right to these locks can have written the values of the session's other keys.
-    let Some((namespace, _)) = namespace_of(delay.locks.as_bytes()) else { return Ok(held) };
-    let parts: [&[u8]; 5] = [b"/", namespace, b"/_meta/", ResourceKind::LockSets.folder().as_bytes(), b"/"];
+    // Clients without a right to these locks can have written the values of the session's other
+    // keys.
+    let Some((namespace, _)) = namespace_of(delay.locks.as_bytes()) else {
+        return Ok(held);
+    };
+    let parts: [&[u8]; 5] = [
+        b"/",
+        namespace,
+        b"/_meta/",
+        ResourceKind::LockSets.folder().as_bytes(),
+        b"/",
+    ];
     let sets = parts.concat();
-    let records = keys.iter().filter(|kv| kv.key.starts_with(&sets)).take_while(|kv| {
-        bytes += kv.value.len();
-        bytes <= RECORD_BYTES_MAX
-    });
+    let records = keys
+        .iter()
+        .filter(|kv| kv.key.starts_with(&sets))
+        .take_while(|kv| {
+            bytes += kv.value.len();
+            bytes <= RECORD_BYTES_MAX
+        });
     for set in records.map(|kv| ClaimRecord::read(&kv.value).keys) {
         if set.iter().any(|key| !held.contains(key.as_bytes())) {
             for key in &set {

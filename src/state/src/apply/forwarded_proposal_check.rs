@@ -1,5 +1,5 @@
-//! Checks of forwarded proposals, made by the leader. An entry in the log cannot be refused any more: a malformed one
-//! would stop every member, at each replay.
+//! Checks of forwarded proposals, made by the leader. An entry in the log cannot be refused any
+//! more: a malformed one would stop every member, at each replay.
 
 use bytes::Bytes;
 use model::{AuthCommand, ClusterNote, Command, Proposal};
@@ -32,17 +32,24 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
         command => command,
     };
     let recipe = match command {
-        Command::Recipe(recipe) => Some(recipes::Command::decode(recipe.clone()).map_err(|error| malformed(&error))?),
+        Command::Recipe(recipe) => {
+            Some(recipes::Command::decode(recipe.clone()).map_err(|error| malformed(&error))?)
+        }
         _ => None,
     };
     let is_a_followers = match command {
-        // Gives up a place whose client never learned of it or has lost the right to it, chooses the next leader, or deletes a stored answer.
+        // Gives up a place whose client never learned of it or has lost the right to it, chooses
+        // the next leader, or deletes a stored answer.
         Command::Recipe(_) => matches!(
             recipe,
-            Some(recipes::Command::TakeBack(_) | recipes::Command::GiveUp(_) | recipes::Command::FillVacancy(_))
+            Some(
+                recipes::Command::TakeBack(_)
+                    | recipes::Command::GiveUp(_)
+                    | recipes::Command::FillVacancy(_)
+            )
         ),
-        // A stream that has closed ends its session at once or soon; a disk is full; a user's password was right; an
-        // operator removes a member.
+        // A stream that has closed ends its session at once or soon; a disk is full; a user's
+        // password was right; an operator removes a member.
         Command::LeaseExpire { .. }
         | Command::LeaseShorten { .. }
         | Command::Alarm(_)
@@ -53,5 +60,9 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
     // No client requests it, and an unsupported level would stop all members.
     let is_the_leaders = matches!(command, Command::RaiseLevel(_));
     let is_refused = is_the_leaders || proposal.identity.is_cluster() && !is_a_followers;
-    if is_refused { Err(ForwardError::OfTheCluster) } else { Ok(()) }
+    if is_refused {
+        Err(ForwardError::OfTheCluster)
+    } else {
+        Ok(())
+    }
 }

@@ -11,12 +11,17 @@ pub(super) fn work_if_long<T>(is_long: bool, long_work: LongWork, work: impl FnO
     if !is_long {
         return work();
     }
-    let (mut work, mut result) = (Some(work), None);
+    let mut work = Some(work);
+    let mut result = None;
     long_work(&mut || result = work.take().map(|work| work()));
     result.expect("long work runs once")
 }
 
 /// Does work on this many keys, and uses `long_work` if they are many.
 pub(super) fn work_on(keys: i64, long_work: LongWork, work: &mut dyn FnMut()) {
-    if keys > KEYS_OF_A_MILLISECOND as i64 { long_work(work) } else { work() }
+    if keys > KEYS_OF_A_MILLISECOND as i64 {
+        long_work(work)
+    } else {
+        work()
+    }
 }

@@ -1,13 +1,14 @@
-//! The deterministic state machine: a function of the state and the next log entry, and of nothing else.
+//! The deterministic state machine: a function of the state and the next log entry, and of nothing
+//! else.
 //!
-//! It owns the writable side of the state: revisions, leases, queues, memtables. It has no clock, randomness or thread;
-//! its owner runs the jobs that it hands out. Two machines with the same entries give the same answers and the same
-//! hash, whenever they flush.
+//! It owns the writable side of the state: revisions, leases, queues, memtables. It has no clock,
+//! randomness or thread; its owner runs the jobs that it hands out. Two machines with the same
+//! entries give the same answers and the same hash, whenever they flush.
 //!
 //! `commands.rs` executes the commands. Readers see a group of entries at once, after its end.
 //!
-//! The owner bounds the memory. After each group it takes a flush if one is due. When [`Machine::is_full`] during a
-//! flush, it waits for the flush before it applies more.
+//! The owner bounds the memory. After each group it takes a flush if one is due. When
+//! [`Machine::is_full`] during a flush, it waits for the flush before it applies more.
 
 use std::sync::Arc;
 
@@ -42,14 +43,16 @@ const RAISED_LIMIT_FACTOR_MAX: usize = 8;
 /// Settings of the machine. They affect no outcome, so members may differ.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Size of the memtable in bytes at which a flush is due. At most twice as much is held: one memtable fills while
-    /// the other is flushed.
+    /// Size of the memtable in bytes at which a flush is due. At most twice as much is held: one
+    /// memtable fills while the other is flushed.
     pub flush_bytes: usize,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { flush_bytes: 8 * 1024 * 1024 }
+        Self {
+            flush_bytes: 8 * 1024 * 1024,
+        }
     }
 }
 
@@ -75,7 +78,8 @@ pub(super) struct Group {
     pub(super) view: ReadView,
     /// Time of the present command's proposal in milliseconds since 1970.
     pub(super) now_ms: u64,
-    /// Cost of the present command's guards and checks of rights. It counts in the command's budget.
+    /// Cost of the present command's guards and checks of rights. It counts in the command's
+    /// budget.
     pub(super) checks_cost: usize,
     /// Whether the present command [has a turn](model::Proposal::has_turn).
     pub(super) has_turn: bool,
@@ -89,13 +93,17 @@ pub(super) struct Group {
 impl Group {
     /// The rest of the present command's budget.
     pub(super) const fn budget(&self, rights: &Rights) -> Budget {
-        if rights.is_all() { Budget::unlimited() } else { Budget::limited(self.checks_cost) }
+        if rights.is_all() {
+            Budget::unlimited()
+        } else {
+            Budget::limited(self.checks_cost)
+        }
     }
 }
 
 impl Machine {
-    /// Opens the current state of `place`, or begins an empty one. The duration depends on the number of leases, not of
-    /// keys. Next, apply the entries after [`Machine::applied`].
+    /// Opens the current state of `place`, or begins an empty one. The duration depends on the
+    /// number of leases, not of keys. Next, apply the entries after [`Machine::applied`].
     ///
     /// # Errors
     ///
@@ -106,7 +114,8 @@ impl Machine {
         Self::of(storage, resident, options)
     }
 
-    /// Durably replaces a state that cannot be opened or is useless by that of another member, and opens it.
+    /// Durably replaces a state that cannot be opened or is useless by that of another member, and
+    /// opens it.
     ///
     /// # Errors
     ///
@@ -117,16 +126,39 @@ impl Machine {
     }
 
     fn of(storage: Arc<dyn Storage>, resident: Resident, options: Options) -> Result<Self, Fault> {
-        let Resident { head, membership, cursor, leases, facts, tenants, key_counts } = resident;
+        let Resident {
+            head,
+            membership,
+            cursor,
+            leases,
+            facts,
+            tenants,
+            key_counts,
+        } = resident;
         let alarms = Alarms::of(&facts)?;
-        let (auth, facts) = (Arc::new(Auth::load(&facts)?), FactTable::new(facts));
+        let auth = Arc::new(Auth::load(&facts)?);
+        let facts = FactTable::new(facts);
         let readable = (Arc::clone(facts.facts()), Arc::clone(&auth));
-        let shared = Arc::new(Shared::new(storage, &head, cursor, leases, readable, tenants, key_counts));
+        let shared = Arc::new(Shared::new(
+            storage, &head, cursor, leases, readable, tenants, key_counts,
+        ));
         let published = Arc::new(ArcSwap::new(Arc::clone(&shared)));
         let history_bytes = HistoryBytes::new(head.revision, shared.history_bytes());
         let long_work: LongWork = |work| work();
         let queues = Queues::new(Arc::clone(&shared.queue_heads), long_work);
-        Ok(Self { shared, published, head, history_bytes, membership, queues, facts, alarms, auth, options, long_work })
+        Ok(Self {
+            shared,
+            published,
+            head,
+            history_bytes,
+            membership,
+            queues,
+            facts,
+            alarms,
+            auth,
+            options,
+            long_work,
+        })
     }
 
     /// Sets the way in which commands run that can take seconds.
@@ -134,26 +166,42 @@ impl Machine {
         (self.long_work, self.queues.long_work) = (long_work, long_work);
     }
 
-    /// Durably replaces this state by that of another member, and shows it to readers. Reads in progress finish on the
-    /// old state; jobs that were handed out may still run, without visible effect. Followers of changes get none for
-    /// the difference, so they have to read the keys again.
+    /// Durably replaces this state by that of another member, and shows it to readers. Reads in
+    /// progress finish on the old state; jobs that were handed out may still run, without visible
+    /// effect. Followers of changes get none for the difference, so they have to read the keys
+    /// again.
     ///
     /// # Errors
     ///
     /// [`Fault::OutOfOrder`]: it is older than the applied entries. [`Fault::Superseded`]: another import was begun
-    /// after it. In both cases nothing has changed. Any other: end the process; the next start finds one of the two
-    /// states.
+    /// after it. In both cases nothing has changed. Any other: end the process; the next start
+    /// finds one of the two states.
     pub fn install(&mut self, imported: Imported) -> Result<(), Fault> {
         if imported.applied().map(|id| id.index) < self.head.applied.map(|id| id.index) {
             let log_id = imported.applied().unwrap_or_default();
-            return Err(Fault::OutOfOrder { log_id, applied: self.head.applied });
+            return Err(Fault::OutOfOrder {
+                log_id,
+                applied: self.head.applied,
+            });
         }
-        let (storage, Resident { head, membership, cursor, leases, facts, tenants, key_counts }) =
-            imported.publish()?;
+        let (
+            storage,
+            Resident {
+                head,
+                membership,
+                cursor,
+                leases,
+                facts,
+                tenants,
+                key_counts,
+            },
+        ) = imported.publish()?;
         self.alarms = Alarms::of(&facts)?;
         (self.auth, self.facts) = (Arc::new(Auth::load(&facts)?), FactTable::new(facts));
         let readable = (Arc::clone(self.facts.facts()), Arc::clone(&self.auth));
-        self.shared = Arc::new(Shared::new(storage, &head, cursor, leases, readable, tenants, key_counts));
+        self.shared = Arc::new(Shared::new(
+            storage, &head, cursor, leases, readable, tenants, key_counts,
+        ));
         self.history_bytes = HistoryBytes::new(head.revision, self.shared.history_bytes());
         (self.head, self.membership) = (head, membership);
         self.queues = Queues::new(Arc::clone(&self.shared.queue_heads), self.long_work);
@@ -197,7 +245,8 @@ impl Machine {
         Arc::clone(&self.shared)
     }
 
-    /// The last applied entry, and the newest membership among the applied ones; empty if there was none.
+    /// The last applied entry, and the newest membership among the applied ones; empty if there was
+    /// none.
     #[must_use]
     pub fn applied(&self) -> (Option<LogId>, Bytes) {
         (self.head.applied, self.membership.clone())
@@ -209,9 +258,9 @@ impl Machine {
         self.head.level
     }
 
-    /// Applies a group of entries and makes it visible as a whole. Entries must follow each other and the last applied
-    /// one without a gap; the first entry of a log has index 0. Pass all entries that are ready, because each group has
-    /// a fixed cost.
+    /// Applies a group of entries and makes it visible as a whole. Entries must follow each other
+    /// and the last applied one without a gap; the first entry of a log has index 0. Pass all
+    /// entries that are ready, because each group has a fixed cost.
     ///
     /// # Errors
     ///
@@ -244,14 +293,39 @@ impl Machine {
                 Payload::Command(encoded) => self.execute(&mut group, log_id, encoded)?,
             };
             self.head.applied = Some(log_id);
-            replies.push(Reply { revision: self.head.revision, result });
+            replies.push(Reply {
+                revision: self.head.revision,
+                result,
+            });
         }
         count::split(&self.shared.key_counts, &group.view, &group.changes)?;
-        let applied = self.head.applied.ok_or(Fault::OutOfOrder { log_id: LogId::default(), applied: None })?;
+        let applied = self.head.applied.ok_or(Fault::OutOfOrder {
+            log_id: LogId::default(),
+            applied: None,
+        })?;
         self.publish();
-        let Head { revision, compact_revision, .. } = self.head;
-        let Group { changes, leases, auth, .. } = group;
-        Ok(Applied { replies, batch: AppliedBatch { applied, revision, compact_revision, changes, leases, auth } })
+        let Head {
+            revision,
+            compact_revision,
+            ..
+        } = self.head;
+        let Group {
+            changes,
+            leases,
+            auth,
+            ..
+        } = group;
+        Ok(Applied {
+            replies,
+            batch: AppliedBatch {
+                applied,
+                revision,
+                compact_revision,
+                changes,
+                leases,
+                auth,
+            },
+        })
     }
 
     /// Shows the applied group to readers.
@@ -267,22 +341,39 @@ impl Machine {
     /// A skipped or repeated entry would silently make this member differ from the others.
     fn check_order(&self, log_id: LogId) -> Result<(), Fault> {
         let follows = match self.head.applied {
-            Some(applied) => log_id.index.get() == applied.index.get() + 1 && log_id.term >= applied.term,
+            Some(applied) => {
+                log_id.index.get() == applied.index.get() + 1 && log_id.term >= applied.term
+            }
             None => log_id.index.get() == 0,
         };
-        if follows { Ok(()) } else { Err(Fault::OutOfOrder { log_id, applied: self.head.applied }) }
+        if follows {
+            Ok(())
+        } else {
+            Err(Fault::OutOfOrder {
+                log_id,
+                applied: self.head.applied,
+            })
+        }
     }
 
-    /// Whether the memtable has reached its limit. During a flush: wait for the flush before applying more.
+    /// Whether the memtable has reached its limit. During a flush: wait for the flush before
+    /// applying more.
     ///
-    /// One command can fill a memtable many times, and its flush then takes seconds. So the limit rises during the flush of a large memtable. It
-    /// stays below the size of that memtable, so later memtables shrink again.
+    /// One command can fill a memtable many times, and its flush then takes seconds. So the limit
+    /// rises during the flush of a large memtable. It stays below the size of that memtable, so
+    /// later memtables shrink again.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        let (layers, flush_bytes) = (self.shared.layers.load(), self.options.flush_bytes);
+        let layers = self.shared.layers.load();
+        let flush_bytes = self.options.flush_bytes;
         let flushing = layers.frozen.as_ref().map_or(0, |frozen| frozen.bytes());
-        layers.active.bytes() + self.shared.leases.read().unflushed_bytes() + self.facts.unflushed_bytes()
-            >= (flushing - flushing / 4).clamp(flush_bytes, RAISED_LIMIT_FACTOR_MAX.saturating_mul(flush_bytes))
+        layers.active.bytes()
+            + self.shared.leases.read().unflushed_bytes()
+            + self.facts.unflushed_bytes()
+            >= (flushing - flushing / 4).clamp(
+                flush_bytes,
+                RAISED_LIMIT_FACTOR_MAX.saturating_mul(flush_bytes),
+            )
     }
 
     /// A flush, if the memtable has reached its limit and no earlier flush is unfinished.
@@ -291,8 +382,8 @@ impl Machine {
         is_due.then(|| self.start_flush())
     }
 
-    /// Returns a flush of all applied entries, regardless of their size. If an earlier flush is unfinished, returns that one
-    /// again, which covers fewer entries.
+    /// Returns a flush of all applied entries, regardless of their size. If an earlier flush is
+    /// unfinished, returns that one again, which covers fewer entries.
     pub fn start_flush(&mut self) -> FlushJob {
         let layers = self.shared.layers.load_full();
         if let Some(frozen) = &layers.frozen {
@@ -308,18 +399,25 @@ impl Machine {
             key_counts: self.shared.key_counts.write().take_unflushed(),
         });
         let active = Arc::new(frozen.successor(self.head.revision));
-        self.shared.layers.store(Arc::new(Layers { active, frozen: Some(Arc::clone(&frozen)) }));
+        self.shared.layers.store(Arc::new(Layers {
+            active,
+            frozen: Some(Arc::clone(&frozen)),
+        }));
         FlushJob::new(Arc::clone(&self.shared), frozen)
     }
 
     /// A cleanup, if the store holds data that a compaction has dropped.
     pub fn take_cleanup(&mut self) -> Option<CleanupJob> {
-        self.shared.is_cleanup_due().then(|| CleanupJob::new(&self.shared))
+        self.shared
+            .is_cleanup_due()
+            .then(|| CleanupJob::new(&self.shared))
     }
 }
 
 impl std::fmt::Debug for Machine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Machine").field("head", &self.head).finish_non_exhaustive()
+        f.debug_struct("Machine")
+            .field("head", &self.head)
+            .finish_non_exhaustive()
     }
 }

@@ -1,7 +1,9 @@
 //! Input and output of the machine: log entries and their outcomes.
 
 use bytes::Bytes;
-use model::{AppliedBatch, DeleteResponse, LeaseId, LogId, PutResponse, Rejection, Revision, TxnResponse};
+use model::{
+    AppliedBatch, DeleteResponse, LeaseId, LogId, PutResponse, Rejection, Revision, TxnResponse,
+};
 
 /// A committed log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,8 +19,8 @@ pub struct Entry {
 pub enum Payload {
     /// No content.
     Blank,
-    /// An encoded [`model::Proposal`]. The state keeps slices of it, so its memory should not be part of a much larger
-    /// buffer.
+    /// An encoded [`model::Proposal`]. The state keeps slices of it, so its memory should not be
+    /// part of a much larger buffer.
     Command(Bytes),
     /// A new membership. The machine keeps the newest one without interpreting it.
     Membership(Bytes),
@@ -45,7 +47,8 @@ pub struct Reply {
 /// Outcome of an entry that was not refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Outcome of an entry without a command, of a note about the cluster, and of a change of its level.
+    /// Outcome of an entry without a command, of a note about the cluster, and of a change of its
+    /// level.
     Nothing,
     /// Outcome of a put.
     Put(PutResponse),

@@ -12,7 +12,8 @@ const NESTED_MAX: usize = if cfg!(test) { 1 } else { 4 };
 /// Maximum number of non-matching entries that the search for one key skips.
 const STEPS_MAX: usize = if cfg!(test) { 4 } else { 64 };
 
-/// Number of events from which a change updates only the innermost entry of each key, and searches with a quarter of the steps.
+/// Number of events from which a change updates only the innermost entry of each key, and searches
+/// with a quarter of the steps.
 const LARGE_CHANGE_EVENTS: usize = 10_000;
 
 /// Maximum memory of the data in one map. It is enough for 4 million messages with short names.
@@ -93,17 +94,26 @@ impl<T> PrefixMap<T> {
         self.unchecked_bytes += bytes;
     }
 
-    /// Removes and returns the least recently used entries, until the others fit into [`MEMORY_BYTES_MAX`].
+    /// Removes and returns the least recently used entries, until the others fit into
+    /// [`MEMORY_BYTES_MAX`].
     pub(super) fn evict(&mut self, memory_of: impl Fn(&T) -> usize) -> Vec<(Bytes, T)> {
         if self.unchecked_bytes < UNCHECKED_BYTES_MAX {
             return Vec::new();
         }
         self.unchecked_bytes = 0;
-        let mut bytes: usize = self.entries.values().map(|entry| memory_of(&entry.data)).sum();
+        let mut bytes: usize = self
+            .entries
+            .values()
+            .map(|entry| memory_of(&entry.data))
+            .sum();
         if bytes <= MEMORY_BYTES_MAX {
             return Vec::new();
         }
-        let mut by_use: Vec<_> = self.entries.iter().map(|(prefix, entry)| (entry.used_at, prefix.clone())).collect();
+        let mut by_use: Vec<_> = self
+            .entries
+            .iter()
+            .map(|(prefix, entry)| (entry.used_at, prefix.clone()))
+            .collect();
         by_use.sort_unstable();
         let mut evicted = Vec::new();
         for (_, prefix) in by_use {
@@ -119,7 +129,13 @@ impl<T> PrefixMap<T> {
 
     /// Adds an entry, with a copy of the prefix.
     pub(super) fn insert(&mut self, prefix: &[u8], data: T) {
-        self.entries.insert(Bytes::copy_from_slice(prefix), Entry { data, used_at: self.uses });
+        self.entries.insert(
+            Bytes::copy_from_slice(prefix),
+            Entry {
+                data,
+                used_at: self.uses,
+            },
+        );
         self.search = PrefixSearch::new(None);
     }
 
@@ -133,28 +149,42 @@ impl<T> PrefixMap<T> {
 
     /// Removes all entries, and returns their data.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = T> + use<T> {
-        std::mem::take(&mut self.entries).into_values().map(|entry| entry.data)
+        std::mem::take(&mut self.entries)
+            .into_values()
+            .map(|entry| entry.data)
     }
 
     /// Visits the entries whose prefixes begin `key`, the longest first.
     ///
-    /// Clients choose the prefixes, and could make each write update thousands of entries. So entries beyond the maxima
-    /// are removed instead, and returned.
-    pub(super) fn visit(&mut self, key: &Bytes, mut visit: impl FnMut(&Bytes, &mut T)) -> Vec<(Bytes, T)> {
-        let (nested_max, steps_max) = if self.is_change_large { (1, STEPS_MAX / 4) } else { (NESTED_MAX, STEPS_MAX) };
-        let (mut steps, mut nested, mut too_far, mut too_nested) = (0, 0, Vec::new(), Vec::new());
+    /// Clients choose the prefixes, and could make each write update thousands of entries. So
+    /// entries beyond the maxima are removed instead, and returned.
+    pub(super) fn visit(
+        &mut self,
+        key: &Bytes,
+        mut visit: impl FnMut(&Bytes, &mut T),
+    ) -> Vec<(Bytes, T)> {
+        let (nested_max, steps_max) = if self.is_change_large {
+            (1, STEPS_MAX / 4)
+        } else {
+            (NESTED_MAX, STEPS_MAX)
+        };
+        let mut steps = 0;
+        let mut nested = 0;
+        let mut too_far = Vec::new();
+        let mut too_nested = Vec::new();
         let passed = |prefix: &Bytes| {
             steps += 1;
             too_far.extend((steps > steps_max).then(|| prefix.clone()));
         };
-        self.search.visit(&mut self.entries, key, passed, |prefix, entry| {
-            nested += 1;
-            if nested > nested_max {
-                too_nested.push(prefix.clone());
-            } else {
-                visit(prefix, &mut entry.data);
-            }
-        });
+        self.search
+            .visit(&mut self.entries, key, passed, |prefix, entry| {
+                nested += 1;
+                if nested > nested_max {
+                    too_nested.push(prefix.clone());
+                } else {
+                    visit(prefix, &mut entry.data);
+                }
+            });
         too_far
             .into_iter()
             .chain(too_nested)
@@ -177,7 +207,11 @@ mod tests {
             }
             map.mark_as_used(prefix);
         }
-        let evicted: Vec<Bytes> = map.evict(|bytes| *bytes).into_iter().map(|(prefix, _)| prefix).collect();
+        let evicted: Vec<Bytes> = map
+            .evict(|bytes| *bytes)
+            .into_iter()
+            .map(|(prefix, _)| prefix)
+            .collect();
         assert_eq!(evicted, ["b", "c"]);
     }
 

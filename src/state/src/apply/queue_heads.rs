@@ -13,10 +13,14 @@ use parking_lot::RwLock;
 pub(crate) struct QueueHeads(RwLock<BTreeMap<Bytes, (Revision, u64)>>);
 
 impl QueueHeads {
-    /// The time since which the contender created at `first` is the first of its queue, if this member followed the
-    /// queue at that time.
+    /// The time since which the contender created at `first` is the first of its queue, if this
+    /// member followed the queue at that time.
     pub(crate) fn since(&self, prefix: &[u8], first: Revision) -> Option<u64> {
-        self.0.read().get(prefix).filter(|(known, _)| *known == first).map(|(_, since_ms)| *since_ms)
+        self.0
+            .read()
+            .get(prefix)
+            .filter(|(known, _)| *known == first)
+            .map(|(_, since_ms)| *since_ms)
     }
 
     /// Whether this member certainly has the queue in memory.

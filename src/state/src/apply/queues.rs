@@ -1,8 +1,9 @@
-//! Contenders by prefix, for the recipes: an index derived from the keys, because clients use the same locks
-//! repeatedly.
+//! Contenders by prefix, for the recipes: an index derived from the keys, because clients use the
+//! same locks repeatedly.
 //!
-//! A queue is built by one scan when a recipe first needs its prefix, and is updated with every event from then on. It
-//! can be dropped at any time, since it can be rebuilt. Which queues are in memory never affects an outcome.
+//! A queue is built by one scan when a recipe first needs its prefix, and is updated with every
+//! event from then on. It can be dropped at any time, since it can be rebuilt. Which queues are in
+//! memory never affects an outcome.
 
 use std::sync::Arc;
 
@@ -21,11 +22,12 @@ use crate::budget::COST_MAX;
 use crate::layers::ReadView;
 use crate::read::range::cost;
 
-/// Maximum number of queues in memory. Beyond it, those without contenders are dropped, and if that is not enough, all.
+/// Maximum number of queues in memory. Beyond it, those without contenders are dropped, and if that
+/// is not enough, all.
 const QUEUES_MAX: usize = 16_384;
 
-/// Maximum [weight](weight_in_line) of the keys of a queue. Clients can write any keys under a prefix, and all writes wait while
-/// they are read.
+/// Maximum [weight](weight_in_line) of the keys of a queue. Clients can write any keys under a
+/// prefix, and all writes wait while they are read.
 pub(crate) const LINE_WEIGHT_MAX: i64 = COST_MAX as i64;
 
 /// A queue, and the [weight](weight_in_line) of its keys.
@@ -55,39 +57,70 @@ impl Queues {
     /// An empty index. Readers find in `heads` when each queue got its first contender.
     pub(crate) const fn new(heads: Arc<QueueHeads>, long_work: LongWork) -> Self {
         let messages = AvailableMessages::new();
-        Self { by_prefix: PrefixMap::new(), discarded: Discarded::new(), built: Vec::new(), messages, heads, long_work }
+        Self {
+            by_prefix: PrefixMap::new(),
+            discarded: Discarded::new(),
+            built: Vec::new(),
+            messages,
+            heads,
+            long_work,
+        }
     }
 
-    /// The queue of a prefix before the command of `batch`. Refuses one that is heavier than `weight_max`, whether or not it is in memory.
-    pub(crate) fn get(&mut self, batch: &WriteBatch<'_>, prefix: &Bytes, weight_max: i64) -> Result<&Line, ReadError> {
+    /// The queue of a prefix before the command of `batch`. Refuses one that is heavier than
+    /// `weight_max`, whether or not it is in memory.
+    pub(crate) fn get(
+        &mut self,
+        batch: &WriteBatch<'_>,
+        prefix: &Bytes,
+        weight_max: i64,
+    ) -> Result<&Line, ReadError> {
         if self.by_prefix.get(prefix).is_none() {
             let range = KeyRange::prefix(prefix.clone());
             let mut line = Ok(Line::default());
-            work_on(scan_weight(batch.view(), &range), self.long_work, &mut || line = scan(batch, &range, weight_max));
+            work_on(
+                scan_weight(batch.view(), &range),
+                self.long_work,
+                &mut || line = scan(batch, &range, weight_max),
+            );
             let line = line?;
             self.discarded.free(line.queue.len());
-            self.built.extend(line.queue.nth(line.queue.len() / 2).map(|contender| contender.key.clone()));
+            self.built.extend(
+                line.queue
+                    .nth(line.queue.len() / 2)
+                    .map(|contender| contender.key.clone()),
+            );
             self.by_prefix.count_growth(line.memory);
             self.by_prefix.insert(prefix, line);
         }
         self.by_prefix.mark_as_used(prefix);
-        self.by_prefix.get(prefix).filter(|line| line.weight <= weight_max).ok_or(Rejection::RequestTooLarge.into())
+        self.by_prefix
+            .get(prefix)
+            .filter(|line| line.weight <= weight_max)
+            .ok_or(Rejection::RequestTooLarge.into())
     }
 
-    /// The available messages of a work queue before the command of `batch`. Refuses a queue beyond [`QUEUE_COST_MAX`] or beyond the command's
-    /// budget. A queue has the same cost whether or not it is in memory.
+    /// The available messages of a work queue before the command of `batch`. Refuses a queue beyond
+    /// [`QUEUE_COST_MAX`] or beyond the command's budget. A queue has the same cost whether or not
+    /// it is in memory.
     pub(crate) fn available_messages(
         &mut self,
         batch: &WriteBatch<'_>,
         messages: &Bytes,
         holds: &Bytes,
     ) -> Result<&Queue, ReadError> {
-        let (view, budget) = (batch.view(), batch.budget());
+        let view = batch.view();
+        let budget = batch.budget();
         let fits = |cost: usize| cost <= QUEUE_COST_MAX && cost < budget.left();
         if self.messages.get(messages, holds).is_none() {
             let ranges = [messages, holds].map(|prefix| KeyRange::prefix(prefix.clone()));
             // The whole blocks are a part of the ranges, so the index would be too large too.
-            if !fits(ranges.iter().map(|range| view.shared.key_counts.read().size_within(range).units()).sum()) {
+            if !fits(
+                ranges
+                    .iter()
+                    .map(|range| view.shared.key_counts.read().size_within(range).units())
+                    .sum(),
+            ) {
                 return Err(Rejection::RequestTooLarge.into());
             }
             let keys = ranges.map(|range| scan_weight(view, &range));
@@ -124,27 +157,39 @@ impl Queues {
             return;
         }
         let key = &event.kv.key;
-        let created = event.previous.as_ref().map(|previous| previous.create_revision);
+        let created = event
+            .previous
+            .as_ref()
+            .map(|previous| previous.create_revision);
         let heads = Arc::clone(&self.heads);
         let first = |queue: &Queue| queue.head().map(|first| first.create_revision);
         self.by_prefix.count_growth(memory_of_key(key));
-        self.for_each_prefix_of(key, |prefix, Line { queue, weight, memory }| {
-            *weight -= event.previous.as_ref().map_or(0, weight_in_line);
-            *memory = memory.saturating_sub(event.previous.as_ref().map_or(0, |_| memory_of_key(key)));
-            let before = first(queue);
-            match event.kind {
-                EventKind::Put => {
-                    *weight += weight_in_line(&event.kv);
-                    *memory += memory_of_key(key);
-                    queue.join(&event.kv);
+        self.for_each_prefix_of(
+            key,
+            |prefix,
+             Line {
+                 queue,
+                 weight,
+                 memory,
+             }| {
+                *weight -= event.previous.as_ref().map_or(0, weight_in_line);
+                *memory = memory
+                    .saturating_sub(event.previous.as_ref().map_or(0, |_| memory_of_key(key)));
+                let before = first(queue);
+                match event.kind {
+                    EventKind::Put => {
+                        *weight += weight_in_line(&event.kv);
+                        *memory += memory_of_key(key);
+                        queue.join(&event.kv);
+                    }
+                    EventKind::Delete => queue.remove(created.unwrap_or(Revision::ZERO), key),
                 }
-                EventKind::Delete => queue.remove(created.unwrap_or(Revision::ZERO), key),
-            }
-            let now = first(queue);
-            if now != before {
-                heads.change(prefix, now, now_ms);
-            }
-        });
+                let now = first(queue);
+                if now != before {
+                    heads.change(prefix, now, now_ms);
+                }
+            },
+        );
     }
 
     /// Visits the queues in which `key` contends, and drops some if there are too many.
@@ -160,8 +205,8 @@ impl Queues {
         }
     }
 
-    /// Drops queues if they use too much memory, or if there are too many, in total or with the same keys. A command pays once for each
-    /// queue, so the queues stay until its end.
+    /// Drops queues if they use too much memory, or if there are too many, in total or with the
+    /// same keys. A command pays once for each queue, so the queues stay until its end.
     pub(crate) fn end_command(&mut self) {
         while let Some(key) = self.built.pop() {
             self.for_each_prefix_of(&key, |_, _| {});
@@ -173,13 +218,18 @@ impl Queues {
             self.by_prefix.retain(|line| !line.queue.is_empty());
         }
         if self.by_prefix.len() >= QUEUES_MAX {
-            self.discarded.add(self.by_prefix.take_all().flat_map(|line| line.queue.into_contenders()));
+            self.discarded.add(
+                self.by_prefix
+                    .take_all()
+                    .flat_map(|line| line.queue.into_contenders()),
+            );
             self.heads.clear();
         }
     }
 }
 
-/// The weight of a key in a line: the [cost] of reading it. It is at least the key's [weight](crate::DataSize::weight) in estimates.
+/// The weight of a key in a line: the [cost] of reading it. It is at least the key's
+/// [weight](crate::DataSize::weight) in estimates.
 fn weight_in_line(kv: &KeyValue) -> i64 {
     cost(kv) as i64
 }
@@ -193,10 +243,20 @@ pub(crate) fn scan_weight(view: &ReadView, range: &KeyRange) -> i64 {
 /// The contenders before the command of `batch`, unless they are heavier than `weight_max`.
 fn scan(batch: &WriteBatch<'_>, range: &KeyRange, weight_max: i64) -> Result<Line, ReadError> {
     // The whole blocks are a part of the range, so the scan would refuse it too.
-    if batch.view().shared.key_counts.read().size_within(range).weight() > weight_max {
+    if batch
+        .view()
+        .shared
+        .key_counts
+        .read()
+        .size_within(range)
+        .weight()
+        > weight_max
+    {
         return Err(Rejection::RequestTooLarge.into());
     }
-    let (mut contenders, mut weight, mut memory) = (Vec::new(), 0, 0);
+    let mut contenders = Vec::new();
+    let mut weight = 0;
+    let mut memory = 0;
     for found in batch.scan_line(range) {
         let kv = found?.into_kv()?;
         weight += weight_in_line(&kv);
@@ -206,7 +266,11 @@ fn scan(batch: &WriteBatch<'_>, range: &KeyRange, weight_max: i64) -> Result<Lin
         memory += memory_of_key(&kv.key);
         contenders.push(Contender::of(&kv));
     }
-    Ok(Line { queue: contenders.into(), weight, memory })
+    Ok(Line {
+        queue: contenders.into(),
+        weight,
+        memory,
+    })
 }
 
 #[cfg(test)]
@@ -220,12 +284,26 @@ mod tests {
         queues.by_prefix.insert(b"a/", Line::default());
         let fitting = MEMORY_BYTES_MAX / memory_of_key(b"a/00000");
         for (numbers, is_kept) in [(0..fitting, true), (fitting..2 * fitting, false)] {
-            let kv = |number| KeyValue { key: format!("a/{number:05}").into(), ..KeyValue::default() };
-            let events: Vec<_> =
-                numbers.map(|number| Event { kind: EventKind::Put, kv: kv(number), previous: None }).collect();
+            let kv = |number| KeyValue {
+                key: format!("a/{number:05}").into(),
+                ..KeyValue::default()
+            };
+            let events: Vec<_> = numbers
+                .map(|number| Event {
+                    kind: EventKind::Put,
+                    kv: kv(number),
+                    previous: None,
+                })
+                .collect();
             queues.follow_change(&events, 0);
             queues.end_command();
-            assert_eq!((queues.by_prefix.get(b"a/").is_some(), queues.heads.is_followed(b"a/")), (is_kept, is_kept));
+            assert_eq!(
+                (
+                    queues.by_prefix.get(b"a/").is_some(),
+                    queues.heads.is_followed(b"a/")
+                ),
+                (is_kept, is_kept)
+            );
         }
     }
 }

@@ -1,13 +1,14 @@
 //! Transactions: first conditions, then checks, then operations.
 //!
-//! All conditions, including those of nested transactions on the chosen path, are evaluated on the state before the
-//! outermost transaction. Every refusal happens before the first operation (etcd: `server/etcdserver/txn/txn.go`).
+//! All conditions, including those of nested transactions on the chosen path, are evaluated on the
+//! state before the outermost transaction. Every refusal happens before the first operation (etcd:
+//! `server/etcdserver/txn/txn.go`).
 
 use std::cmp::Ordering;
 
 use model::{
-    Compare, CompareResult, KeyRange, KeyValue, Op, OpResponse, Operand, PutRequest, RangeRequest, RangeResponse,
-    Rejection, Revision, TxnRequest, TxnResponse,
+    Compare, CompareResult, KeyRange, KeyValue, Op, OpResponse, Operand, PutRequest, RangeRequest,
+    RangeResponse, Rejection, Revision, TxnRequest, TxnResponse,
 };
 
 use crate::apply::write_batch::WriteBatch;
@@ -22,20 +23,21 @@ const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Maximum size in bytes of the answer to each range.
 const RANGE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Maximum [cost] of the keys that a transaction reads one by one. All operations can have large values.
+/// Maximum [cost] of the keys that a transaction reads one by one. All operations can have large
+/// values.
 const SINGLES_COST_MAX: usize = 2 * COST_MAX;
 
 /// Cost of each range in addition to that of its keys: it searches each table of the store.
 const RANGE_COST: usize = COST_MAX / 500;
 
-/// Cost of a count in a write of a user other than root: that of two full blocks, at the edges of its range. Members have different blocks, so
-/// the real cost must not decide.
+/// Cost of a count in a write of a user other than root: that of two full blocks, at the edges of
+/// its range. Members have different blocks, so the real cost must not decide.
 const COUNT_COST: usize = COST_MAX / 100;
 
 /// Resources that a transaction has used so far.
 ///
-/// As in etcd, a single range may be as large as the store. The limit stops clients that repeat it within one
-/// transaction.
+/// As in etcd, a single range may be as large as the store. The limit stops clients that repeat it
+/// within one transaction.
 #[derive(Default)]
 struct TxnCost {
     answer_bytes: usize,
@@ -46,13 +48,18 @@ struct TxnCost {
 }
 
 impl TxnCost {
-    /// Refuses another condition or operation after too much was read. In the budget, keys that were read one by one count
-    /// three times: a large value takes longer to read, and the transaction can write it again.
+    /// Refuses another condition or operation after too much was read. In the budget, keys that
+    /// were read one by one count three times: a large value takes longer to read, and the
+    /// transaction can write it again.
     fn begin(&mut self, batch: &WriteBatch<'_>) -> Result<(), Rejection> {
         let singles = batch.take_cost();
         self.singles_cost += singles;
         batch.budget().spend(2 * singles);
-        if self.singles_cost > SINGLES_COST_MAX { Err(Rejection::RequestTooLarge) } else { batch.budget().check() }
+        if self.singles_cost > SINGLES_COST_MAX {
+            Err(Rejection::RequestTooLarge)
+        } else {
+            batch.budget().check()
+        }
     }
 
     /// Refuses another range after too many keys.
@@ -81,16 +88,31 @@ impl TxnCost {
         budget: &Budget,
     ) -> Result<RangeResponse, ReadError> {
         self.begin_range(&range.range, budget)?;
-        let bounds = ReadBounds { cost_max: budget.left(), bytes_max: RANGE_BYTES_MAX };
-        let Answer { response, cost } = range::read(keys, range, header, bounds)?.ok_or(Rejection::RequestTooLarge)?;
-        let answer_bytes: usize = response.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
+        let bounds = ReadBounds {
+            cost_max: budget.left(),
+            bytes_max: RANGE_BYTES_MAX,
+        };
+        let Answer { response, cost } =
+            range::read(keys, range, header, bounds)?.ok_or(Rejection::RequestTooLarge)?;
+        let answer_bytes: usize = response
+            .kvs
+            .iter()
+            .map(|kv| kv.key.len() + kv.value.len())
+            .sum();
         if self.answer_bytes > 0 && self.answer_bytes + answer_bytes > ANSWER_BYTES_MAX {
             return Err(Rejection::RequestTooLarge.into());
         }
         self.answer_bytes += answer_bytes;
         // Counting the keys of an older revision can take as long as reading them.
-        let counted = if range.revision > Revision::ZERO { response.count } else { 0 };
-        self.add(cost.max(usize::try_from(counted).unwrap_or(usize::MAX)), budget);
+        let counted = if range.revision > Revision::ZERO {
+            response.count
+        } else {
+            0
+        };
+        self.add(
+            cost.max(usize::try_from(counted).unwrap_or(usize::MAX)),
+            budget,
+        );
         if range.range.is_wide() && (range.count_only || response.more) {
             budget.spend(COUNT_COST);
         }
@@ -98,9 +120,17 @@ impl TxnCost {
     }
 }
 
-/// Executes a transaction, or refuses it as a whole. If it writes, [`answer_past`] has to complete the response.
-pub(crate) fn execute(batch: &mut WriteBatch<'_>, txn: &TxnRequest) -> Result<TxnResponse, ReadError> {
-    let has_inner = txn.success.iter().chain(&txn.failure).any(|op| matches!(op, Op::Txn(_)));
+/// Executes a transaction, or refuses it as a whole. If it writes, [`answer_past`] has to complete
+/// the response.
+pub(crate) fn execute(
+    batch: &mut WriteBatch<'_>,
+    txn: &TxnRequest,
+) -> Result<TxnResponse, ReadError> {
+    let has_inner = txn
+        .success
+        .iter()
+        .chain(&txn.failure)
+        .any(|op| matches!(op, Op::Txn(_)));
     if has_inner || txn.ranges().filter(|range| range.is_wide()).count() > 1 {
         batch.record_scans();
     }
@@ -112,10 +142,15 @@ pub(crate) fn execute(batch: &mut WriteBatch<'_>, txn: &TxnRequest) -> Result<Tx
     Ok(response)
 }
 
-/// Answers the ranges of a given revision in a transaction that has written. They change nothing and can take long, so
-/// only the member that answers the client reads them, after the transaction. An answer that would be too large, or
-/// whose revision was compacted meanwhile, has no keys and shows that there are more.
-pub(crate) fn answer_past(view: &ReadView, txn: &TxnRequest, response: &mut TxnResponse) -> Result<(), Fault> {
+/// Answers the ranges of a given revision in a transaction that has written. They change nothing
+/// and can take long, so only the member that answers the client reads them, after the transaction.
+/// An answer that would be too large, or whose revision was compacted meanwhile, has no keys and
+/// shows that there are more.
+pub(crate) fn answer_past(
+    view: &ReadView,
+    txn: &TxnRequest,
+    response: &mut TxnResponse,
+) -> Result<(), Fault> {
     answer_past_within(view, txn, response, &mut TxnCost::default())
 }
 
@@ -125,20 +160,31 @@ fn answer_past_within(
     response: &mut TxnResponse,
     spent: &mut TxnCost,
 ) -> Result<(), Fault> {
-    let ops = if response.succeeded { &txn.success } else { &txn.failure };
+    let ops = if response.succeeded {
+        &txn.success
+    } else {
+        &txn.failure
+    };
     for pair in ops.iter().zip(&mut response.responses) {
         match pair {
             (Op::Range(range), OpResponse::Range(answer)) if range.revision > Revision::ZERO => {
                 let read = view.resolve(range.revision).map_err(ReadError::from);
-                match read
-                    .and_then(|at| spent.range(&KeysAt { view, at }, range, answer.revision, &Budget::unlimited()))
-                {
+                match read.and_then(|at| {
+                    spent.range(
+                        &KeysAt { view, at },
+                        range,
+                        answer.revision,
+                        &Budget::unlimited(),
+                    )
+                }) {
                     Ok(found) => *answer = found,
                     Err(ReadError::Rejected(_)) => {}
                     Err(ReadError::Fault(fault)) => return Err(fault),
                 }
             }
-            (Op::Txn(txn), OpResponse::Txn(response)) => answer_past_within(view, txn, response, spent)?,
+            (Op::Txn(txn), OpResponse::Txn(response)) => {
+                answer_past_within(view, txn, response, spent)?
+            }
             _ => {}
         }
     }
@@ -154,7 +200,11 @@ struct Path<'a> {
 }
 
 impl<'a> Path<'a> {
-    fn choose(batch: &WriteBatch<'_>, txn: &'a TxnRequest, spent: &mut TxnCost) -> Result<Self, ReadError> {
+    fn choose(
+        batch: &WriteBatch<'_>,
+        txn: &'a TxnRequest,
+        spent: &mut TxnCost,
+    ) -> Result<Self, ReadError> {
         let mut succeeded = true;
         for compare in &txn.compares {
             spent.begin(batch)?;
@@ -163,17 +213,26 @@ impl<'a> Path<'a> {
                 break;
             }
         }
-        let ops = if succeeded { &txn.success } else { &txn.failure };
+        let ops = if succeeded {
+            &txn.success
+        } else {
+            &txn.failure
+        };
         let mut inner = Vec::new();
         for op in ops {
             if let Op::Txn(txn) = op {
                 inner.push(Path::choose(batch, txn, spent)?);
             }
         }
-        Ok(Self { succeeded, ops, inner })
+        Ok(Self {
+            succeeded,
+            ops,
+            inner,
+        })
     }
 
-    /// Checks the operations in their order, so the first of several errors is reported, as in etcd since 3.6.
+    /// Checks the operations in their order, so the first of several errors is reported, as in etcd
+    /// since 3.6.
     fn check(&self, batch: &WriteBatch<'_>, spent: &mut TxnCost) -> Result<(), ReadError> {
         let mut inner = self.inner.iter();
         for op in self.ops {
@@ -182,7 +241,10 @@ impl<'a> Path<'a> {
                 Op::Range(range) => drop(batch.view().resolve(range.revision)?),
                 Op::Put(put) => check_put(batch, put)?,
                 Op::Delete(_) => {}
-                Op::Txn(_) => inner.next().expect("there is a path for each inner transaction").check(batch, spent)?,
+                Op::Txn(_) => inner
+                    .next()
+                    .expect("there is a path for each inner transaction")
+                    .check(batch, spent)?,
             }
         }
         Ok(())
@@ -199,15 +261,25 @@ impl<'a> Path<'a> {
         for op in self.ops {
             spent.begin(batch)?;
             responses.push(match op {
-                Op::Range(range) if range.revision <= Revision::ZERO => {
-                    OpResponse::Range(spent.range(&*batch, range, batch.header(), batch.budget())?)
-                }
+                Op::Range(range) if range.revision <= Revision::ZERO => OpResponse::Range(
+                    spent.range(&*batch, range, batch.header(), batch.budget())?,
+                ),
                 Op::Range(range) if is_read_only => {
-                    let (view, at) = (batch.view(), range.revision);
-                    OpResponse::Range(spent.range(&KeysAt { view, at }, range, batch.header(), batch.budget())?)
+                    let view = batch.view();
+                    let at = range.revision;
+                    OpResponse::Range(spent.range(
+                        &KeysAt { view, at },
+                        range,
+                        batch.header(),
+                        batch.budget(),
+                    )?)
                 }
                 Op::Range(_) => {
-                    let unread = RangeResponse { revision: batch.header(), more: true, ..RangeResponse::default() };
+                    let unread = RangeResponse {
+                        revision: batch.header(),
+                        more: true,
+                        ..RangeResponse::default()
+                    };
                     OpResponse::Range(unread)
                 }
                 Op::Put(put) => OpResponse::Put(batch.put(put)?),
@@ -220,13 +292,19 @@ impl<'a> Path<'a> {
                     OpResponse::Delete(response)
                 }
                 Op::Txn(_) => {
-                    let path = inner.next().expect("there is a path for each inner transaction");
+                    let path = inner
+                        .next()
+                        .expect("there is a path for each inner transaction");
                     OpResponse::Txn(path.execute(batch, spent, is_read_only)?)
                 }
             });
         }
         // The header of a nested transaction has no revision, as in etcd.
-        Ok(TxnResponse { revision: Revision::ZERO, succeeded: self.succeeded, responses })
+        Ok(TxnResponse {
+            revision: Revision::ZERO,
+            succeeded: self.succeeded,
+            responses,
+        })
     }
 }
 
@@ -238,7 +316,11 @@ fn check_put(batch: &WriteBatch<'_>, put: &PutRequest) -> Result<(), ReadError> 
 }
 
 /// Whether a condition holds for each key of its range; an empty range counts as an absent key.
-fn holds(batch: &WriteBatch<'_>, compare: &Compare, spent: &mut TxnCost) -> Result<bool, ReadError> {
+fn holds(
+    batch: &WriteBatch<'_>,
+    compare: &Compare,
+    spent: &mut TxnCost,
+) -> Result<bool, ReadError> {
     match &compare.range {
         KeyRange::Single(key) => Ok(match batch.get(key)? {
             Some(kv) => holds_for(&kv, compare),
@@ -265,9 +347,11 @@ fn holds(batch: &WriteBatch<'_>, compare: &Compare, spent: &mut TxnCost) -> Resu
 fn holds_for_absent(compare: &Compare) -> bool {
     match compare.operand {
         Operand::Value(_) => false,
-        Operand::Version(_) | Operand::Create(_) | Operand::Mod(_) | Operand::Lease(_) | Operand::Unknown => {
-            holds_for(&KeyValue::default(), compare)
-        }
+        Operand::Version(_)
+        | Operand::Create(_)
+        | Operand::Mod(_)
+        | Operand::Lease(_)
+        | Operand::Unknown => holds_for(&KeyValue::default(), compare),
     }
 }
 

@@ -1,7 +1,8 @@
 //! The writes of one command, and its view of the state during execution.
 //!
-//! The state is changed only after the command has succeeded. A refused command's batch is dropped, so nothing has to
-//! be undone. All writes have the next revision, and each key is written at most once.
+//! The state is changed only after the command has succeeded. A refused command's batch is dropped,
+//! so nothing has to be undone. All writes have the next revision, and each key is written at most
+//! once.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::btree_map::Entry;
@@ -10,8 +11,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use model::{
-    DeleteRequest, DeleteResponse, Event, EventKind, KeyRange, KeyValue, LeaseId, PutRequest, PutResponse, Rejection,
-    Revision,
+    DeleteRequest, DeleteResponse, Event, EventKind, KeyRange, KeyValue, LeaseId, PutRequest,
+    PutResponse, Rejection, Revision,
 };
 use parking_lot::RwLock;
 
@@ -28,8 +29,8 @@ use crate::read::scan::{self, Lane, Merge};
 use crate::stored::{Candidate, Version};
 use crate::{Fault, ReadError};
 
-/// Number of keys up to which a linear search is used. Most commands have fewer, and an index costs more than that
-/// search.
+/// Number of keys up to which a linear search is used. Most commands have fewer, and an index costs
+/// more than that search.
 const UNINDEXED_MAX: usize = if cfg!(test) { 2 } else { 16 };
 
 /// The writes of one command.
@@ -58,7 +59,8 @@ pub(crate) struct WriteBatch<'a> {
     /// The cost from which a recipe is refused.
     cost_max: usize,
     budget: Budget,
-    /// Weight of the lines that the ends of leases may still examine before the command needs a turn.
+    /// Weight of the lines that the ends of leases may still examine before the command needs a
+    /// turn.
     pub(crate) end_lines_left: Cell<i64>,
     granted: Vec<Granted>,
     ended: Vec<LeaseId>,
@@ -86,7 +88,8 @@ pub(crate) struct Written {
     pub(crate) granted: Vec<Granted>,
     /// Leases that end with the command: they have no keys left.
     pub(crate) ended: Vec<LeaseId>,
-    /// Leases of other clients that count towards the limit of the command's client from now on, with that client's name.
+    /// Leases of other clients that count towards the limit of the command's client from now on,
+    /// with that client's name.
     pub(crate) charged: Option<(BTreeSet<LeaseId>, String)>,
 }
 
@@ -154,7 +157,11 @@ impl<'a> WriteBatch<'a> {
 
     /// The revision in the header of a response: the new one if anything was written.
     pub(crate) const fn header(&self) -> Revision {
-        if self.events.is_empty() { self.view.revision } else { self.revision() }
+        if self.events.is_empty() {
+            self.view.revision
+        } else {
+            self.revision()
+        }
     }
 
     /// The event of the last write, if there is one.
@@ -164,20 +171,38 @@ impl<'a> WriteBatch<'a> {
 
     /// Returns the writes, and the rest of the budget.
     pub(crate) fn finish(self) -> (Written, Budget) {
-        (Written { events: self.events, granted: self.granted, ended: self.ended, charged: None }, self.budget)
+        (
+            Written {
+                events: self.events,
+                granted: self.granted,
+                ended: self.ended,
+                charged: None,
+            },
+            self.budget,
+        )
     }
 
     fn find(&self, key: &[u8]) -> Option<&Event> {
         let in_run = |run: &Range<usize>| {
             let events = &self.events[run.clone()];
-            events.binary_search_by(|event| event.kv.key.as_ref().cmp(key)).ok().map(|at| &events[at])
+            events
+                .binary_search_by(|event| event.kv.key.as_ref().cmp(key))
+                .ok()
+                .map(|at| &events[at])
         };
-        self.runs.iter().find_map(in_run).or_else(|| self.find_single(key))
+        self.runs
+            .iter()
+            .find_map(in_run)
+            .or_else(|| self.find_single(key))
     }
 
     fn find_single(&self, key: &[u8]) -> Option<&Event> {
         if self.singles.len() <= UNINDEXED_MAX {
-            return self.singles.iter().map(|at| &self.events[*at]).find(|event| event.kv.key == key);
+            return self
+                .singles
+                .iter()
+                .map(|at| &self.events[*at])
+                .find(|event| event.kv.key == key);
         }
         self.singles_by_key().get(key).map(|at| &self.events[*at])
     }
@@ -195,7 +220,9 @@ impl<'a> WriteBatch<'a> {
         let events = |at: &usize| &self.events[*at];
         if self.singles.len() > UNINDEXED_MAX {
             let index = self.singles_by_key();
-            let places = index.range::<Bytes, _>(range.start()..).take_while(|(key, _)| range.contains(key));
+            let places = index
+                .range::<Bytes, _>(range.start()..)
+                .take_while(|(key, _)| range.contains(key));
             return places.map(|(_, at)| events(at)).collect();
         }
         let mut found: Vec<&Event> = self.singles.iter().map(events).collect();
@@ -212,7 +239,9 @@ impl<'a> WriteBatch<'a> {
             &events[..events.partition_point(|event| range.contains(&event.kv.key))]
         });
         let singles = self.singles.iter().map(move |at| &self.events[*at]);
-        singles.filter(move |event| range.contains(&event.kv.key)).chain(in_runs)
+        singles
+            .filter(move |event| range.contains(&event.kv.key))
+            .chain(in_runs)
     }
 
     /// Makes room for the writes of this many keys, one by one.
@@ -233,21 +262,30 @@ impl<'a> WriteBatch<'a> {
     /// The key's present version, in memory that may be kept.
     pub(crate) fn get(&self, key: &Bytes) -> Result<Option<KeyValue>, Fault> {
         match self.find(key) {
-            Some(event) => Ok(Some(&event.kv).filter(|_| event.kind == EventKind::Put).cloned()),
+            Some(event) => Ok(Some(&event.kv)
+                .filter(|_| event.kind == EventKind::Put)
+                .cloned()),
             None => self.look_up(key),
         }
     }
 
-    /// Reads keys that lie close together by scans, and keeps all later reads of single keys. Results and costs stay the same.
+    /// Reads keys that lie close together by scans, and keeps all later reads of single keys.
+    /// Results and costs stay the same.
     pub(crate) fn read_ahead(&self, mut keys: Vec<Bytes>) -> Result<(), Fault> {
         keys.sort_unstable();
         keys.dedup();
-        self.looked_up.replace(Some(lookup::close_together(self.view, &keys)?));
+        self.looked_up
+            .replace(Some(lookup::close_together(self.view, &keys)?));
         Ok(())
     }
 
     fn look_up(&self, key: &Bytes) -> Result<Option<KeyValue>, Fault> {
-        let found = match self.looked_up.borrow_mut().as_mut().map(|keys| keys.entry(key.clone())) {
+        let found = match self
+            .looked_up
+            .borrow_mut()
+            .as_mut()
+            .map(|keys| keys.entry(key.clone()))
+        {
             None => self.view.newest_to_keep(key)?,
             Some(Entry::Occupied(known)) => known.get().clone(),
             Some(Entry::Vacant(unknown)) => unknown.insert(self.view.newest_to_keep(key)?).clone(),
@@ -274,24 +312,38 @@ impl<'a> WriteBatch<'a> {
 
     /// The [cost] that a recipe may still have.
     pub(crate) fn cost_left(&self) -> usize {
-        self.cost_max.saturating_sub(self.cost.get()).min(self.budget.left())
+        self.cost_max
+            .saturating_sub(self.cost.get())
+            .min(self.budget.left())
     }
 
     /// Refuses to go on after a recipe has read too much.
     pub(crate) fn check_cost(&self) -> Result<(), Rejection> {
-        if self.cost.get() > self.cost_max { Err(Rejection::RequestTooLarge) } else { self.budget.check() }
+        if self.cost.get() > self.cost_max {
+            Err(Rejection::RequestTooLarge)
+        } else {
+            self.budget.check()
+        }
     }
 
     pub(crate) fn lease_ttl(&self, id: LeaseId) -> Option<i64> {
         let granted = self.granted.iter().find(|granted| granted.id == id);
-        granted.map(|granted| granted.ttl).or_else(|| self.leases.read().ttl(id))
+        granted
+            .map(|granted| granted.ttl)
+            .or_else(|| self.leases.read().ttl(id))
     }
 
     /// Grants a lease. It ends with `key`, if one is given.
     pub(crate) fn grant_lease(&mut self, id: LeaseId, ttl: i64, key: Option<&Bytes>, owner: &str) {
         // A copy, because the lease outlives the log entry.
         let key = key.map(|key| Bytes::copy_from_slice(key));
-        self.granted.push(Granted { id, ttl, key, owner: owner.into(), is_chosen: false });
+        self.granted.push(Granted {
+            id,
+            ttl,
+            key,
+            owner: owner.into(),
+            is_chosen: false,
+        });
     }
 
     /// Records that a client chose the id of a lease, if the command grants the lease.
@@ -323,21 +375,39 @@ impl<'a> WriteBatch<'a> {
 
     /// Whether a key was attached to a lease that ends.
     pub(crate) fn uses_ending_lease(&self) -> bool {
-        !self.ended.is_empty() && self.events.iter().any(|event| self.is_ending(event.kv.lease))
+        !self.ended.is_empty()
+            && self
+                .events
+                .iter()
+                .any(|event| self.is_ending(event.kv.lease))
     }
 
-    /// Whether a recipe adds data that a full store must refuse. `is_release` marks a recipe that releases something.
+    /// Whether a recipe adds data that a full store must refuse. `is_release` marks a recipe that
+    /// releases something.
     ///
-    /// Clients can still find and leave their claims. So the first repetition of a request may rewrite its keys unchanged, and
-    /// a release may rewrite keys for the successor. Neither can be repeated without end.
+    /// Clients can still find and leave their claims. So the first repetition of a request may
+    /// rewrite its keys unchanged, and a release may rewrite keys for the successor. Neither can be
+    /// repeated without end.
     pub(crate) fn takes_space(&self, is_release: bool) -> bool {
-        let has_released = is_release && self.events.iter().any(|event| event.kind == EventKind::Delete);
+        let has_released = is_release
+            && self
+                .events
+                .iter()
+                .any(|event| event.kind == EventKind::Delete);
         let is_allowed = |Event { kv, previous, .. }: &Event| {
-            let is_repeated =
-                |first: &KeyValue| first.version == 1 && (&first.value, first.lease) == (&kv.value, kv.lease);
-            previous.as_ref().is_some_and(|previous| has_released || is_repeated(previous))
+            let is_repeated = |first: &KeyValue| {
+                first.version == 1 && (&first.value, first.lease) == (&kv.value, kv.lease)
+            };
+            previous
+                .as_ref()
+                .is_some_and(|previous| has_released || is_repeated(previous))
         };
-        !self.granted.is_empty() || !self.events.iter().filter(|event| event.kind == EventKind::Put).all(is_allowed)
+        !self.granted.is_empty()
+            || !self
+                .events
+                .iter()
+                .filter(|event| event.kind == EventKind::Put)
+                .all(is_allowed)
     }
 
     /// Refuses an invalid put: first for its own defects, then for a missing lease.
@@ -365,16 +435,23 @@ impl<'a> WriteBatch<'a> {
         let revision = self.revision();
         let answer = previous.clone().filter(|_| put.prev_kv);
         self.push(put_event(put, previous, revision));
-        Ok(PutResponse { revision, previous: answer })
+        Ok(PutResponse {
+            revision,
+            previous: answer,
+        })
     }
 
     /// Executes a delete, in byte order.
     pub(crate) fn delete(&mut self, delete: &DeleteRequest) -> Result<DeleteResponse, ReadError> {
         let first = self.events.len();
         match &delete.range {
-            KeyRange::Single(key) => self.get(key)?.into_iter().for_each(|victim| self.delete_live(victim)),
+            KeyRange::Single(key) => self
+                .get(key)?
+                .into_iter()
+                .for_each(|victim| self.delete_live(victim)),
             range => {
-                let (revision, mut copies) = (self.revision(), Copies::default());
+                let revision = self.revision();
+                let mut copies = Copies::default();
                 let mut events = Vec::with_capacity(self.space_for(range));
                 for found in self.scan(range) {
                     let victim = found?.into_owned_kv(&mut copies)?;
@@ -387,13 +464,25 @@ impl<'a> WriteBatch<'a> {
                 self.deleted.clear(range);
             }
         }
-        let victims = || self.events[first..].iter().filter_map(|event| event.previous.as_ref());
+        let victims = || {
+            self.events[first..]
+                .iter()
+                .filter_map(|event| event.previous.as_ref())
+        };
         if victims().any(|victim| victim.mod_revision == self.revision()) {
             return Err(Rejection::DuplicateKey.into());
         }
         let deleted = i64::try_from(self.events.len() - first).unwrap_or(i64::MAX);
-        let previous = if delete.prev_kv { victims().cloned().collect() } else { Vec::new() };
-        Ok(DeleteResponse { revision: self.header(), deleted, previous })
+        let previous = if delete.prev_kv {
+            victims().cloned().collect()
+        } else {
+            Vec::new()
+        };
+        Ok(DeleteResponse {
+            revision: self.header(),
+            deleted,
+            previous,
+        })
     }
 
     /// Adds events with ascending keys.
@@ -405,7 +494,11 @@ impl<'a> WriteBatch<'a> {
             self.events.append(&mut events);
         }
         let places = first..self.events.len();
-        if places.len() > UNINDEXED_MAX { self.runs.push(places) } else { self.singles.extend(places) }
+        if places.len() > UNINDEXED_MAX {
+            self.runs.push(places)
+        } else {
+            self.singles.extend(places)
+        }
     }
 
     /// Space for the events of a wide delete, which would be copied several times if it grew.
@@ -413,7 +506,9 @@ impl<'a> WriteBatch<'a> {
         match self.view.shared.key_counts.read().size_within(range).keys {
             0 => 0,
             // Two further blocks can lie partly in the range.
-            keys => usize::try_from(keys + 2 * BLOCK_KEYS_MAX).unwrap_or(0).min(self.budget.left() / DELETE_COST),
+            keys => usize::try_from(keys + 2 * BLOCK_KEYS_MAX)
+                .unwrap_or(0)
+                .min(self.budget.left() / DELETE_COST),
         }
     }
 
@@ -424,13 +519,26 @@ impl<'a> WriteBatch<'a> {
 
     /// Replaces the value and the lease of the key with this present version.
     pub(crate) fn replace_live(&mut self, present: KeyValue, value: Bytes, lease: LeaseId) {
-        let put = PutRequest { key: present.key.clone(), value, lease, ..PutRequest::default() };
+        let put = PutRequest {
+            key: present.key.clone(),
+            value,
+            lease,
+            ..PutRequest::default()
+        };
         self.push(put_event(&put, Some(present), self.revision()));
     }
 
-    /// The keys for [`recipes::Ledger::read`], in memory that may be kept. Refuses to read too much.
-    pub(crate) fn read(&self, range: &KeyRange, limit: usize, bytes_max: usize) -> Result<Vec<KeyValue>, ReadError> {
-        let (mut copies, mut kvs, mut bytes) = (Copies::default(), Vec::new(), 0);
+    /// The keys for [`recipes::Ledger::read`], in memory that may be kept. Refuses to read too
+    /// much.
+    pub(crate) fn read(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+        bytes_max: usize,
+    ) -> Result<Vec<KeyValue>, ReadError> {
+        let mut copies = Copies::default();
+        let mut kvs = Vec::new();
+        let mut bytes = 0;
         for found in self.scan(range).take(limit) {
             let kv = found?.into_owned_kv(&mut copies)?;
             self.charge(cost(&kv));
@@ -452,12 +560,19 @@ impl<'a> WriteBatch<'a> {
 
     /// The keys of a line before the command.
     ///
-    /// Lines can be nested, and a command does not pay for their garbage. So a scan records what it reads. The copies double the time of a long
-    /// scan. That is why the first scan of a part records nothing if the part has more keys than garbage.
+    /// Lines can be nested, and a command does not pay for their garbage. So a scan records what it
+    /// reads. The copies double the time of a long scan. That is why the first scan of a part
+    /// records nothing if the part has more keys than garbage.
     pub(crate) fn scan_line(&self, range: &KeyRange) -> Merge<'_> {
-        let (shared, mut unrecorded) = (&self.view.shared, self.unrecorded.borrow_mut());
+        let shared = &self.view.shared;
+        let mut unrecorded = self.unrecorded.borrow_mut();
         let live = shared.key_counts.read().size_within(range).weight();
-        let is_first = || unrecorded.pieces(range).iter().all(|piece| matches!(piece, Piece::Unread(_)));
+        let is_first = || {
+            unrecorded
+                .pieces(range)
+                .iter()
+                .all(|piece| matches!(piece, Piece::Unread(_)))
+        };
         let records = live <= shared.garbage_within(range) || !is_first();
         if !records {
             unrecorded.clear(range);
@@ -468,26 +583,34 @@ impl<'a> WriteBatch<'a> {
     /// Reads the keys of a range before the command, from the recorded parts where possible.
     fn read_before<'s>(&'s self, range: &KeyRange, records: bool) -> Lane<'s> {
         let pieces = self.parts.borrow().pieces(range);
-        Box::new(pieces.into_iter().flat_map(move |piece| self.read_piece(piece, records)))
+        Box::new(
+            pieces
+                .into_iter()
+                .flat_map(move |piece| self.read_piece(piece, records)),
+        )
     }
 
     fn read_piece(&self, piece: Piece, records: bool) -> Lane<'_> {
         let open = |part: &KeyRange| Merge::open(self.view, part, self.view.revision);
         match piece {
             Piece::Read(keys) => Box::new(keys.candidates().map(Ok)),
-            Piece::Unread(part) if records => Box::new(Recorder::new(open(&part), part, &self.parts)),
+            Piece::Unread(part) if records => {
+                Box::new(Recorder::new(open(&part), part, &self.parts))
+            }
             Piece::Unread(part) => Box::new(open(&part).map(|found| Ok(found?.into_candidate()))),
         }
     }
 
-    /// The number of keys in a range before the command. A block can be very large until its split, so recorded keys are not visited again.
+    /// The number of keys in a range before the command. A block can be very large until its split,
+    /// so recorded keys are not visited again.
     fn count_before(&self, range: &KeyRange) -> Result<i64, Fault> {
         let pieces = self.parts.borrow().pieces(range);
         let count = |piece| match piece {
             Piece::Read(keys) => Ok(keys.count() as i64),
-            unread @ Piece::Unread(_) => {
-                self.read_piece(unread, self.records_scans).map(|key| key.map(|_| 1_i64)).sum()
-            }
+            unread @ Piece::Unread(_) => self
+                .read_piece(unread, self.records_scans)
+                .map(|key| key.map(|_| 1_i64))
+                .sum(),
         };
         pieces.into_iter().map(count).sum()
     }
@@ -503,30 +626,48 @@ impl Keys for WriteBatch<'_> {
         // Wide deletes are not among them, because the scan leaves their ranges out.
         let written = self.singles_in(range).into_iter().map(|event| {
             let version = (event.kind == EventKind::Put).then(|| Version::Whole(event.kv.clone()));
-            Ok(Candidate { key: event.kv.key.clone(), revision: event.kv.mod_revision, version })
+            Ok(Candidate {
+                key: event.kv.key.clone(),
+                revision: event.kv.mod_revision,
+                version,
+            })
         });
         let mut lanes: Vec<Lane<'s>> = vec![Box::new(written)];
         let parts = self.deleted.unread(range);
         match &parts[..] {
-            [part] if !self.records_scans => lanes.extend(scan::lanes(self.view, part, self.view.revision)),
-            _ => lanes
-                .push(Box::new(parts.into_iter().flat_map(move |part| self.read_before(&part, self.records_scans)))),
+            [part] if !self.records_scans => {
+                lanes.extend(scan::lanes(self.view, part, self.view.revision))
+            }
+            _ => lanes.push(Box::new(
+                parts
+                    .into_iter()
+                    .flat_map(move |part| self.read_before(&part, self.records_scans)),
+            )),
         }
         Merge::new(lanes)
     }
 
     fn count(&self, range: &KeyRange, _looks_max: usize) -> Result<Option<i64>, Fault> {
         let written = self.written_in(range).map(key_counts::step);
-        let before =
-            count_by(self.view, range, self.view.revision, i64::MAX, |edge| self.count_before(edge).map(Some))?;
+        let before = count_by(self.view, range, self.view.revision, i64::MAX, |edge| {
+            self.count_before(edge).map(Some)
+        })?;
         Ok(before.map(|before| before + written.sum::<i64>()))
     }
 }
 
 /// The event of a delete, given the present version.
 fn delete_event(victim: KeyValue, revision: Revision) -> Event {
-    let kv = KeyValue { key: victim.key.clone(), mod_revision: revision, ..KeyValue::default() };
-    Event { kind: EventKind::Delete, kv, previous: Some(victim) }
+    let kv = KeyValue {
+        key: victim.key.clone(),
+        mod_revision: revision,
+        ..KeyValue::default()
+    };
+    Event {
+        kind: EventKind::Delete,
+        kv,
+        previous: Some(victim),
+    }
 }
 
 /// The event of a put, given the previous version.
@@ -549,5 +690,9 @@ fn put_event(put: &PutRequest, previous: Option<KeyValue>, revision: Revision) -
             kv.lease = previous.lease;
         }
     }
-    Event { kind: EventKind::Put, kv, previous }
+    Event {
+        kind: EventKind::Put,
+        kv,
+        previous,
+    }
 }

@@ -1,5 +1,5 @@
-//! Alarms, kept as facts. The commands that they refuse are decided here, from the log alone, so all members refuse the
-//! same.
+//! Alarms, kept as facts. The commands that they refuse are decided here, from the log alone, so
+//! all members refuse the same.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use model::{Alarm, AlarmCause, AlarmChange, AlarmKind, Command, MemberId, Rejection};
@@ -22,7 +22,10 @@ impl Alarms {
     pub(crate) fn of(facts: &Facts) -> Result<Self, Fault> {
         let alarms = list(facts)?;
         let has = |kind| alarms.iter().any(|alarm| alarm.kind == kind);
-        Ok(Self { no_space: has(AlarmKind::NoSpace), corrupt: has(AlarmKind::Corrupt) })
+        Ok(Self {
+            no_space: has(AlarmKind::NoSpace),
+            corrupt: has(AlarmKind::Corrupt),
+        })
     }
 
     /// Refuses a command because of an active alarm.
@@ -56,7 +59,8 @@ impl Alarms {
         Ok(())
     }
 
-    /// Whether writes that add data are refused. Those of a recipe are known only when it is executed.
+    /// Whether writes that add data are refused. Those of a recipe are known only when it is
+    /// executed.
     pub(crate) const fn is_space_used_up(self) -> bool {
         self.no_space
     }
@@ -64,7 +68,10 @@ impl Alarms {
 
 /// All alarms in `facts`, by kind and member.
 pub(crate) fn list(facts: &Facts) -> Result<Vec<Alarm>, Fault> {
-    facts.under(PREFIX).map(|(name, value)| decode(name, value)).collect()
+    facts
+        .under(PREFIX)
+        .map(|(name, value)| decode(name, value))
+        .collect()
 }
 
 /// Changes the alarms and returns the alarm concerned, if it exists or did.
@@ -72,7 +79,11 @@ pub(crate) fn change(table: &mut FactTable, change: AlarmChange) -> Result<Optio
     match change {
         AlarmChange::Raise(alarm) => {
             let name = name(alarm.kind, alarm.member);
-            let known = table.facts().get(&name).map(|value| decode(&name, value)).transpose()?;
+            let known = table
+                .facts()
+                .get(&name)
+                .map(|value| decode(&name, value))
+                .transpose()?;
             match known {
                 Some(known) if known.cause <= alarm.cause => Ok(Some(known)),
                 Some(_) | None => {
@@ -83,7 +94,11 @@ pub(crate) fn change(table: &mut FactTable, change: AlarmChange) -> Result<Optio
         }
         AlarmChange::End { kind, member } => {
             let name = name(kind, member);
-            let known = table.facts().get(&name).map(|value| decode(&name, value)).transpose()?;
+            let known = table
+                .facts()
+                .get(&name)
+                .map(|value| decode(&name, value))
+                .transpose()?;
             table.remove(&name);
             Ok(known)
         }
@@ -107,7 +122,10 @@ const fn value(cause: AlarmCause) -> &'static [u8] {
 
 fn decode(name: &[u8], value: &[u8]) -> Result<Alarm, Fault> {
     const DAMAGED: Fault = Fault::Damaged("alarm");
-    let (kind, member) = name.get(PREFIX.len()..).and_then(<[u8]>::split_first).ok_or(DAMAGED)?;
+    let (kind, member) = name
+        .get(PREFIX.len()..)
+        .and_then(<[u8]>::split_first)
+        .ok_or(DAMAGED)?;
     let member = u64::from_be_bytes(member.try_into().map_err(|_| DAMAGED)?);
     let cause = match value {
         [0] => AlarmCause::Request,
@@ -115,5 +133,9 @@ fn decode(name: &[u8], value: &[u8]) -> Result<Alarm, Fault> {
         _ => return Err(DAMAGED),
     };
     let kind = AlarmKind::of_number(*kind).ok_or(DAMAGED)?;
-    Ok(Alarm { kind, member: MemberId::new(member), cause })
+    Ok(Alarm {
+        kind,
+        member: MemberId::new(member),
+        cause,
+    })
 }

@@ -1,15 +1,18 @@
-//! The auth store: users, roles, and whether authentication is enabled. The log alone decides about it; it is kept as
-//! [facts](crate::Facts).
+//! The auth store: users, roles, and whether authentication is enabled. The log alone decides about
+//! it; it is kept as [facts](crate::Facts).
 //!
-//! The rights of a user are computed when users or roles change, so that a check costs one lookup of the user and one
-//! of the range. The rules are etcd's. `auth_change.rs` executes changes, `permission.rs` checks commands.
+//! The rights of a user are computed when users or roles change, so that a check costs one lookup
+//! of the user and one of the range. The rules are etcd's. `auth_change.rs` executes changes,
+//! `permission.rs` checks commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{Access, Identity, KeyRange, Permission, ROOT, Rejection, Right, RightSet, Rights, namespace_of};
+use model::{
+    Access, Identity, KeyRange, Permission, ROOT, Rejection, Right, RightSet, Rights, namespace_of,
+};
 use recipes::SESSION_RECORDS;
 
 use crate::Fault;
@@ -34,7 +37,8 @@ pub struct User {
     pub(crate) roles: BTreeSet<String>,
     /// The union of its roles' rights.
     pub(crate) rights: Rights,
-    /// Revision at which the user was added. It tells the user from a deleted one with the same name.
+    /// Revision at which the user was added. It tells the user from a deleted one with the same
+    /// name.
     pub(crate) added: u64,
     /// Revision at which the user was added or got its password. Earlier logins are invalid.
     pub(crate) since: u64,
@@ -48,7 +52,12 @@ pub struct Role {
 
 impl Default for Auth {
     fn default() -> Self {
-        Self { enabled: false, revision: FIRST_REVISION, users: BTreeMap::new(), roles: BTreeMap::new() }
+        Self {
+            enabled: false,
+            revision: FIRST_REVISION,
+            users: BTreeMap::new(),
+            roles: BTreeMap::new(),
+        }
     }
 }
 
@@ -61,7 +70,8 @@ impl Auth {
         }
         for (name, record) in facts.under(auth_record::ROLES) {
             let name = auth_record::decode_name(auth_record::ROLES, name)?;
-            auth.roles.insert(name, Arc::new(auth_record::decode_role(record)?));
+            auth.roles
+                .insert(name, Arc::new(auth_record::decode_role(record)?));
         }
         for (name, record) in facts.under(auth_record::USERS) {
             let name = auth_record::decode_name(auth_record::USERS, name)?;
@@ -78,7 +88,8 @@ impl Auth {
         self.enabled
     }
 
-    /// Number of changes that invalidate tokens: changes of users and roles, and disabling authentication.
+    /// Number of changes that invalidate tokens: changes of users and roles, and disabling
+    /// authentication.
     #[must_use]
     pub const fn revision(&self) -> u64 {
         self.revision
@@ -104,19 +115,27 @@ impl Auth {
     /// Whether a login at this revision is younger than the user and its password.
     #[must_use]
     pub fn is_login_current(&self, user: &str, auth_revision: u64) -> bool {
-        self.logins_since(user).is_some_and(|since| since <= auth_revision)
+        self.logins_since(user)
+            .is_some_and(|since| since <= auth_revision)
     }
 
     /// The revision at which the user of an identity was added; zero if the identity is no user.
     pub(crate) fn added(&self, identity: &Identity) -> u64 {
-        self.user(&identity.user).filter(|_| identity.grant.is_none()).map_or(0, |user| user.added)
+        self.user(&identity.user)
+            .filter(|_| identity.grant.is_none())
+            .map_or(0, |user| user.added)
     }
 
-    /// The password hash of a user whose name is near `name`. A check against it takes as long as a login of an existing user.
+    /// The password hash of a user whose name is near `name`. A check against it takes as long as a
+    /// login of an existing user.
     #[must_use]
     pub fn decoy_password(&self, name: &str) -> Option<&Bytes> {
-        let after = self.users.range::<str, _>((Bound::Included(name), Bound::Unbounded));
-        after.chain(&self.users).find_map(|(_, user)| user.password())
+        let after = self
+            .users
+            .range::<str, _>((Bound::Included(name), Bound::Unbounded));
+        after
+            .chain(&self.users)
+            .find_map(|(_, user)| user.password())
     }
 
     /// The role of that name.
@@ -130,14 +149,18 @@ impl Auth {
         self.roles.keys().map(String::as_str)
     }
 
-    /// Checks that the identity is root. As in etcd, changes since the authentication do not matter, because the user's
-    /// role is looked up now.
+    /// Checks that the identity is root. As in etcd, changes since the authentication do not
+    /// matter, because the user's role is looked up now.
     ///
     /// # Errors
     ///
     /// [`Rejection::UserNameEmpty`], [`Rejection::PermissionDenied`].
     pub fn permit_root(&self, identity: &Identity) -> Result<(), Rejection> {
-        if self.present_rights(identity)?.is_all() { Ok(()) } else { Err(Rejection::PermissionDenied) }
+        if self.present_rights(identity)?.is_all() {
+            Ok(())
+        } else {
+            Err(Rejection::PermissionDenied)
+        }
     }
 
     /// Checks that the identity is any user.
@@ -149,13 +172,15 @@ impl Auth {
         self.present_rights(identity).map(drop)
     }
 
-    /// The present rights of an identity. Proposals, waiting requests and streams outlive changes of users and roles. While authentication is
-    /// disabled, each identity has all rights. The subject of an access token has the rights of the token.
+    /// The present rights of an identity. Proposals, waiting requests and streams outlive changes
+    /// of users and roles. While authentication is disabled, each identity has all rights. The
+    /// subject of an access token has the rights of the token.
     ///
     /// # Errors
     ///
-    /// [`Rejection::UserNameEmpty`] without a user, [`Rejection::PermissionDenied`] for a deleted one,
-    /// [`Rejection::InvalidAuthToken`] if the user got another password since the authentication.
+    /// [`Rejection::UserNameEmpty`] without a user, [`Rejection::PermissionDenied`] for a deleted
+    /// one, [`Rejection::InvalidAuthToken`] if the user got another password since the
+    /// authentication.
     pub fn present_rights<'a>(&'a self, identity: &'a Identity) -> Result<&'a Rights, Rejection> {
         if !self.enabled || identity.is_cluster() {
             return Ok(Rights::all());
@@ -166,38 +191,66 @@ impl Auth {
         if identity.user.is_empty() {
             return Err(Rejection::UserNameEmpty);
         }
-        let user = self.user(&identity.user).ok_or(Rejection::PermissionDenied)?;
-        if identity.auth_revision < user.since { Err(Rejection::InvalidAuthToken) } else { Ok(&user.rights) }
+        let user = self
+            .user(&identity.user)
+            .ok_or(Rejection::PermissionDenied)?;
+        if identity.auth_revision < user.since {
+            Err(Rejection::InvalidAuthToken)
+        } else {
+            Ok(&user.rights)
+        }
     }
 
     /// The union of the rights of these roles.
     pub(crate) fn rights_of(&self, roles: &BTreeSet<String>) -> Rights {
         const WRITE: RightSet = RightSet::of(&[Right::Write]);
         const READ: RightSet = RightSet::of(&[Right::Read]);
-        let permissions = roles.iter().filter_map(|role| self.role(role)).flat_map(Role::permissions);
+        let permissions = roles
+            .iter()
+            .filter_map(|role| self.role(role))
+            .flat_map(Role::permissions);
         let granted = permissions.map(|Permission { access, range }| match access {
             Access::Read => (READ, range),
             Access::Write => (WRITE, range),
             Access::ReadWrite => (READ.and(WRITE), range),
         });
         let mut granted: Vec<_> = granted.collect();
-        let writable = granted.iter().filter(|(rights, _)| rights.has(Right::Write));
-        let to_report: Vec<_> = writable.filter_map(|(_, range)| rights_to_report(range.start())).flatten().collect();
+        let writable = granted
+            .iter()
+            .filter(|(rights, _)| rights.has(Right::Write));
+        let to_report: Vec<_> = writable
+            .filter_map(|(_, range)| rights_to_report(range.start()))
+            .flatten()
+            .collect();
         granted.extend(to_report);
         Rights::new(roles.contains(ROOT), &granted)
     }
 }
 
-/// The further rights of a user who may write a key in the folder `clients/` of a configuration: to report there, with sessions
-/// of its own. The right to write sessions and reports directly would let it change those of other clients.
+/// The further rights of a user who may write a key in the folder `clients/` of a configuration: to
+/// report there, with sessions of its own. The right to write sessions and reports directly would
+/// let it change those of other clients.
 fn rights_to_report(key: &Bytes) -> Option<[(RightSet, KeyRange); 2]> {
     let (namespace, rest) = namespace_of(key)?;
     let parts: Vec<&[u8]> = rest.splitn(5, |byte| *byte == b'/').collect();
-    let [b"config", app, env, b"clients", _] = parts[..] else { return None };
-    let below = |right, parts: &[&[u8]]| (RightSet::of(&[right]), KeyRange::prefix(parts.concat().into()));
+    let [b"config", app, env, b"clients", _] = parts[..] else {
+        return None;
+    };
+    let below = |right, parts: &[&[u8]]| {
+        (
+            RightSet::of(&[right]),
+            KeyRange::prefix(parts.concat().into()),
+        )
+    };
     Some([
-        below(Right::Acknowledge, &[b"/", namespace, b"/config/", app, b"/", env, b"/"]),
-        below(Right::TakePart, &[b"/", namespace, SESSION_RECORDS.as_bytes()]),
+        below(
+            Right::Acknowledge,
+            &[b"/", namespace, b"/config/", app, b"/", env, b"/"],
+        ),
+        below(
+            Right::TakePart,
+            &[b"/", namespace, SESSION_RECORDS.as_bytes()],
+        ),
     ])
 }
 
@@ -223,9 +276,11 @@ impl User {
 impl Role {
     /// Its permissions, by key.
     pub fn permissions(&self) -> impl Iterator<Item = Permission> {
-        self.permissions.iter().map(|((key, range_end), access)| Permission {
-            access: *access,
-            range: KeyRange::from_wire(key.clone(), range_end.clone()),
-        })
+        self.permissions
+            .iter()
+            .map(|((key, range_end), access)| Permission {
+                access: *access,
+                range: KeyRange::from_wire(key.clone(), range_end.clone()),
+            })
     }
 }

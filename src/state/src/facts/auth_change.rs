@@ -1,4 +1,5 @@
-//! Changes of the auth store: first all checks that can refuse a command, then the change, which cannot fail.
+//! Changes of the auth store: first all checks that can refuse a command, then the change, which
+//! cannot fail.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +9,9 @@ use model::{AuthChange, AuthCommand, LogIndex, Permission, ROOT, Rejection};
 
 use crate::facts::FactTable;
 use crate::facts::auth::{Auth, Role, User};
-use crate::facts::auth_record::{ROLES, STORE, USERS, name_under, role_record, store_record, user_record};
+use crate::facts::auth_record::{
+    ROLES, STORE, USERS, name_under, role_record, store_record, user_record,
+};
 
 impl Auth {
     /// Whether `command` can be executed.
@@ -32,11 +35,19 @@ impl Auth {
             AuthCommand::UserGrantRole { user, role } => {
                 self.find_user(user)?;
                 // The role root exists without a record.
-                if role == ROOT { Ok(()) } else { self.find_role(role).map(drop) }
+                if role == ROOT {
+                    Ok(())
+                } else {
+                    self.find_role(role).map(drop)
+                }
             }
             AuthCommand::UserRevokeRole { user, role } => {
                 self.check_not_locked_out(user == ROOT && role == ROOT)?;
-                if self.find_user(user)?.has_role(role) { Ok(()) } else { Err(Rejection::RoleNotGranted) }
+                if self.find_user(user)?.has_role(role) {
+                    Ok(())
+                } else {
+                    Err(Rejection::RoleNotGranted)
+                }
             }
             AuthCommand::RoleAdd { name } => {
                 if self.roles.contains_key(name) {
@@ -53,9 +64,17 @@ impl Auth {
             AuthCommand::RoleRevokePermission { role, range } => {
                 let place = (range.start().clone(), range.range_end());
                 let is_granted = self.find_role(role)?.permissions.contains_key(&place);
-                if is_granted { Ok(()) } else { Err(Rejection::PermissionNotGranted) }
+                if is_granted {
+                    Ok(())
+                } else {
+                    Err(Rejection::PermissionNotGranted)
+                }
             }
-            AuthCommand::GrantToken { user, auth_revision, .. } => self.check_token(user, *auth_revision),
+            AuthCommand::GrantToken {
+                user,
+                auth_revision,
+                ..
+            } => self.check_token(user, *auth_revision),
         }
     }
 
@@ -72,7 +91,11 @@ impl Auth {
 
     /// While authentication is enabled, root must keep its user and its role.
     fn check_not_locked_out(&self, is_root_lost: bool) -> Result<(), Rejection> {
-        if self.enabled && is_root_lost { Err(Rejection::InvalidAuthManagement) } else { Ok(()) }
+        if self.enabled && is_root_lost {
+            Err(Rejection::InvalidAuthManagement)
+        } else {
+            Ok(())
+        }
     }
 
     fn check_token(&self, user: &str, auth_revision: u64) -> Result<(), Rejection> {
@@ -80,7 +103,11 @@ impl Auth {
             return Err(Rejection::AuthNotEnabled);
         }
         self.user(user).ok_or(Rejection::AuthFailed)?;
-        if self.is_login_current(user, auth_revision) { Ok(()) } else { Err(Rejection::AuthOldRevision) }
+        if self.is_login_current(user, auth_revision) {
+            Ok(())
+        } else {
+            Err(Rejection::AuthOldRevision)
+        }
     }
 
     fn find_user(&self, name: &str) -> Result<&User, Rejection> {
@@ -91,7 +118,8 @@ impl Auth {
         self.role(name).ok_or(Rejection::RoleNotFound)
     }
 
-    /// Executes a command that passed [`Self::check`], in the entry at `index`. Returns the change of tokens.
+    /// Executes a command that passed [`Self::check`], in the entry at `index`. Returns the change
+    /// of tokens.
     pub(crate) fn execute(
         &mut self,
         command: AuthCommand,
@@ -105,8 +133,17 @@ impl Auth {
                 self.write_store(facts);
                 return None;
             }
-            AuthCommand::GrantToken { user, token, auth_revision } => {
-                return Some(AuthChange::TokenGranted { user, token, index, auth_revision });
+            AuthCommand::GrantToken {
+                user,
+                token,
+                auth_revision,
+            } => {
+                return Some(AuthChange::TokenGranted {
+                    user,
+                    token,
+                    index,
+                    auth_revision,
+                });
             }
             AuthCommand::Disable if !self.enabled => return None,
             AuthCommand::Disable => {
@@ -139,14 +176,21 @@ impl Auth {
             }
             AuthCommand::RoleAdd { name } => self.set_role(facts, name, Role::default()),
             AuthCommand::RoleDelete { name } => self.delete_role(facts, &name),
-            AuthCommand::RoleGrantPermission { role, permission: Permission { access, range } } => {
+            AuthCommand::RoleGrantPermission {
+                role,
+                permission: Permission { access, range },
+            } => {
                 let mut changed = self.role(&role).cloned().unwrap_or_default();
-                changed.permissions.insert((own(range.start()), own(&range.range_end())), access);
+                changed
+                    .permissions
+                    .insert((own(range.start()), own(&range.range_end())), access);
                 self.set_role(facts, role, changed);
             }
             AuthCommand::RoleRevokePermission { role, range } => {
                 let mut changed = self.role(&role).cloned().unwrap_or_default();
-                changed.permissions.remove(&(range.start().clone(), range.range_end()));
+                changed
+                    .permissions
+                    .remove(&(range.start().clone(), range.range_end()));
                 self.set_role(facts, role, changed);
             }
         }
@@ -156,7 +200,10 @@ impl Auth {
     }
 
     fn write_store(&self, facts: &mut FactTable) {
-        facts.set(Bytes::from_static(STORE), store_record(self.enabled, self.revision));
+        facts.set(
+            Bytes::from_static(STORE),
+            store_record(self.enabled, self.revision),
+        );
     }
 
     fn set_user(
@@ -169,13 +216,30 @@ impl Auth {
     ) {
         let rights = self.rights_of(&roles);
         let added = self.user(&name).map_or(since, |user| user.added);
-        let user = User { password: password.as_ref().map(own), roles, rights, added, since };
+        let user = User {
+            password: password.as_ref().map(own),
+            roles,
+            rights,
+            added,
+            since,
+        };
         facts.set(name_under(USERS, &name), user_record(&user));
         self.users.insert(name, Arc::new(user));
     }
 
-    fn change_roles(&mut self, facts: &mut FactTable, name: &str, change: impl FnOnce(&mut BTreeSet<String>) -> bool) {
-        if let Some(User { password, mut roles, since, .. }) = self.user(name).cloned() {
+    fn change_roles(
+        &mut self,
+        facts: &mut FactTable,
+        name: &str,
+        change: impl FnOnce(&mut BTreeSet<String>) -> bool,
+    ) {
+        if let Some(User {
+            password,
+            mut roles,
+            since,
+            ..
+        }) = self.user(name).cloned()
+        {
             change(&mut roles);
             self.set_user(facts, name.to_owned(), password, roles, since);
         }
@@ -186,7 +250,10 @@ impl Auth {
         facts.set(name_under(ROLES, &name), role_record(&role));
         self.roles.insert(name.clone(), Arc::new(role));
         for user in self.users_with(&name) {
-            let rights = self.user(&user).map(|user| self.rights_of(&user.roles)).unwrap_or_default();
+            let rights = self
+                .user(&user)
+                .map(|user| self.rights_of(&user.roles))
+                .unwrap_or_default();
             if let Some(user) = self.users.get_mut(&user) {
                 Arc::make_mut(user).rights = rights;
             }

@@ -26,7 +26,10 @@ pub(crate) const ROLES: &[u8] = b"auth/role/";
 /// Prefix of the names of facts about users.
 pub(crate) const USERS: &[u8] = b"auth/user/";
 
-const _: () = assert!(AUTH_NAME_BYTES_MAX + ROLES.len() <= FACT_NAME_BYTES_MAX, "every name is one of a fact");
+const _: () = assert!(
+    AUTH_NAME_BYTES_MAX + ROLES.len() <= FACT_NAME_BYTES_MAX,
+    "every name is one of a fact"
+);
 
 const DAMAGED: Fault = Fault::Damaged("fact about users and roles");
 
@@ -78,7 +81,8 @@ pub(crate) fn decode_role(record: &Bytes) -> Result<Role, Fault> {
             2 => Access::ReadWrite,
             _ => return Err(DAMAGED),
         };
-        role.permissions.insert((get_bytes(&mut rest)?, get_bytes(&mut rest)?), access);
+        role.permissions
+            .insert((get_bytes(&mut rest)?, get_bytes(&mut rest)?), access);
     }
     Ok(role)
 }
@@ -106,11 +110,20 @@ pub(crate) fn decode_user(record: &Bytes) -> Result<User, Fault> {
     while rest.has_remaining() {
         roles.insert(String::from_utf8(get_bytes(&mut rest)?.into()).map_err(|_| DAMAGED)?);
     }
-    Ok(User { password, roles, rights: Rights::default(), added, since })
+    Ok(User {
+        password,
+        roles,
+        rights: Rights::default(),
+        added,
+        since,
+    })
 }
 
 fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
-    out.put_u32(u32::try_from(bytes.len()).expect("a field of a request that was admitted is far below 4 GiB"));
+    out.put_u32(
+        u32::try_from(bytes.len())
+            .expect("a field of a request that was admitted is far below 4 GiB"),
+    );
     out.put_slice(bytes);
 }
 

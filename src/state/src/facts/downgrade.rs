@@ -1,5 +1,5 @@
-//! Target version of a downgrade, kept as a fact. It is only recorded and shown, for tools that ask for it. There is at
-//! most one.
+//! Target version of a downgrade, kept as a fact. It is only recorded and shown, for tools that ask
+//! for it. There is at most one.
 
 use bytes::Bytes;
 

@@ -1,16 +1,18 @@
-//! Facts: small replicated settings and records of the cluster that are no client's keys, such as users, roles and
-//! alarms.
+//! Facts: small replicated settings and records of the cluster that are no client's keys, such as
+//! users, roles and alarms.
 //!
-//! A fact is a value with a name. Only the machine writes facts, while it executes a command. Each flush writes them
-//! together with the head, so a store always holds exactly the facts of the entries up to its head. They are part of
-//! exports, imports and [`Reader::hash`](crate::Reader::hash). They have no revisions, history or watchers, and are
+//! A fact is a value with a name. Only the machine writes facts, while it executes a command. Each
+//! flush writes them together with the head, so a store always holds exactly the facts of the
+//! entries up to its head. They are part of exports, imports and
+//! [`Reader::hash`](crate::Reader::hash). They have no revisions, history or watchers, and are
 //! always in memory, so they suit small data that seldom changes.
 //!
-//! To add a kind of fact, choose a prefix of names ("auth/", "alarm/" …) and a binary form for the values. Execute its
-//! commands in the machine, with every refusal *before* the first [`FactTable::set`], because a set fact is not undone.
-//! Read it with [`FactTable::get`] there, and through [`Reader::facts`](crate::Reader::facts) elsewhere. Readers see
-//! the facts of a group of entries together with its revision or slightly earlier. Keep a decoded copy of facts that
-//! are read often.
+//! To add a kind of fact, choose a prefix of names ("auth/", "alarm/" …) and a binary form for the
+//! values. Execute its commands in the machine, with every refusal *before* the first
+//! [`FactTable::set`], because a set fact is not undone. Read it with [`FactTable::get`] there, and
+//! through [`Reader::facts`](crate::Reader::facts) elsewhere. Readers see the facts of a group of
+//! entries together with its revision or slightly earlier. Keep a decoded copy of facts that are
+//! read often.
 
 pub(crate) mod alarm;
 pub(crate) mod auth;
@@ -52,7 +54,9 @@ impl Facts {
     /// The facts whose names begin with `prefix`, by name.
     pub fn under<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = (&'a Bytes, &'a Bytes)> {
         let from = (Bound::Included(prefix), Bound::Unbounded);
-        self.by_name.range::<[u8], _>(from).take_while(move |(name, _)| name.starts_with(prefix))
+        self.by_name
+            .range::<[u8], _>(from)
+            .take_while(move |(name, _)| name.starts_with(prefix))
     }
 
     /// Loads a record of the store, in memory of its own.
@@ -73,7 +77,10 @@ pub(crate) struct FactTable {
 
 impl FactTable {
     pub(crate) fn new(facts: Facts) -> Self {
-        Self { facts: Arc::new(facts), ..Self::default() }
+        Self {
+            facts: Arc::new(facts),
+            ..Self::default()
+        }
     }
 
     /// The present facts.
@@ -83,7 +90,10 @@ impl FactTable {
 
     /// Sets a fact. The caller must have refused names longer than [`FACT_NAME_BYTES_MAX`].
     pub(crate) fn set(&mut self, name: Bytes, value: Bytes) {
-        assert!(name.len() <= FACT_NAME_BYTES_MAX, "a fact's name is checked before it is set");
+        assert!(
+            name.len() <= FACT_NAME_BYTES_MAX,
+            "a fact's name is checked before it is set"
+        );
         self.note(&name, Some(value.clone()));
         Arc::make_mut(&mut self.facts).by_name.insert(name, value);
     }

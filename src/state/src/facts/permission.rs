@@ -1,11 +1,13 @@
-//! Permissions of a command, checked before its execution: for every key that it could read, show or write, whichever
-//! branch runs.
+//! Permissions of a command, checked before its execution: for every key that it could read, show
+//! or write, whichever branch runs.
 //!
 //! Recipes are not checked here, but key by key in their port (`ledger.rs`).
 
 use std::collections::BTreeSet;
 
-use model::{Command, DeleteRequest, Identity, LeaseId, Op, PutRequest, Rejection, Right, Rights, TxnRequest};
+use model::{
+    Command, DeleteRequest, Identity, LeaseId, Op, PutRequest, Rejection, Right, Rights, TxnRequest,
+};
 use parking_lot::RwLock;
 
 use crate::budget::Budget;
@@ -27,7 +29,10 @@ pub(crate) fn permit(
     command: &Command,
     budget: &Budget,
 ) -> Result<(), Rejection> {
-    let caller = || auth.present_rights(identity).map(|rights| Caller { identity, rights });
+    let caller = || {
+        auth.present_rights(identity)
+            .map(|rights| Caller { identity, rights })
+    };
     match command {
         Command::Put(put) => caller()?.may_put(leases, put, budget),
         Command::Delete(delete) => caller()?.may_delete(delete),
@@ -59,20 +64,38 @@ fn is_taken(lease: LeaseId, identity: &Identity) -> bool {
 }
 
 impl Caller<'_> {
-    fn may_put(self, leases: &RwLock<LeaseTable>, put: &PutRequest, budget: &Budget) -> Result<(), Rejection> {
+    fn may_put(
+        self,
+        leases: &RwLock<LeaseTable>,
+        put: &PutRequest,
+        budget: &Budget,
+    ) -> Result<(), Rejection> {
         self.may_put_key(put)?;
         self.may_use_lease(leases, put.lease, budget)
     }
 
     fn may_put_key(self, put: &PutRequest) -> Result<(), Rejection> {
         self.rights.may_with_key(Right::Write, &put.key)?;
-        if put.prev_kv { self.rights.may_with_key(Right::Read, &put.key) } else { Ok(()) }
+        if put.prev_kv {
+            self.rights.may_with_key(Right::Read, &put.key)
+        } else {
+            Ok(())
+        }
     }
 
-    /// Checks the right to set a TTL. The right to the present keys is not enough for a different TTL, because the TTL also applies to the owner's later keys.
-    fn may_set_ttl(self, leases: &RwLock<LeaseTable>, id: LeaseId, ttl: i64, budget: &Budget) -> Result<(), Rejection> {
+    /// Checks the right to set a TTL. The right to the present keys is not enough for a different
+    /// TTL, because the TTL also applies to the owner's later keys.
+    fn may_set_ttl(
+        self,
+        leases: &RwLock<LeaseTable>,
+        id: LeaseId,
+        ttl: i64,
+        budget: &Budget,
+    ) -> Result<(), Rejection> {
         self.may_use_lease(leases, id, budget)?;
-        leases.read().permit_ttl(id, ttl, self.identity, self.rights)
+        leases
+            .read()
+            .permit_ttl(id, ttl, self.identity, self.rights)
     }
 
     /// Checks that the caller may use a lease as its own, and attach its keys to it.
@@ -83,7 +106,9 @@ impl Caller<'_> {
         budget: &Budget,
     ) -> Result<(), Rejection> {
         if self.depends_on_lease(id)? {
-            leases.read().permit_use(id, self.identity, self.rights, budget)
+            leases
+                .read()
+                .permit_use(id, self.identity, self.rights, budget)
         } else {
             Ok(())
         }
@@ -96,11 +121,15 @@ impl Caller<'_> {
         id: LeaseId,
         budget: &Budget,
     ) -> Result<(), Rejection> {
-        if self.depends_on_lease(id)? { leases.read().permit(id, self.identity, self.rights, budget) } else { Ok(()) }
+        if self.depends_on_lease(id)? {
+            leases.read().permit(id, self.identity, self.rights, budget)
+        } else {
+            Ok(())
+        }
     }
 
-    /// Whether these checks depend on the owner and the keys of the lease. No client passes them for a lease of the
-    /// cluster, not even root.
+    /// Whether these checks depend on the owner and the keys of the lease. No client passes them
+    /// for a lease of the cluster, not even root.
     fn depends_on_lease(self, id: LeaseId) -> Result<bool, Rejection> {
         if is_taken(id, self.identity) {
             return Err(Rejection::PermissionDenied);
@@ -110,19 +139,36 @@ impl Caller<'_> {
 
     fn may_delete(self, delete: &DeleteRequest) -> Result<(), Rejection> {
         self.rights.may(Right::Write, &delete.range)?;
-        if delete.prev_kv { self.rights.may(Right::Read, &delete.range) } else { Ok(()) }
+        if delete.prev_kv {
+            self.rights.may(Right::Read, &delete.range)
+        } else {
+            Ok(())
+        }
     }
 
     /// Checks each lease once, because many puts can name a lease with many keys.
-    fn may_txn(self, leases: &RwLock<LeaseTable>, txn: &TxnRequest, budget: &Budget) -> Result<(), Rejection> {
+    fn may_txn(
+        self,
+        leases: &RwLock<LeaseTable>,
+        txn: &TxnRequest,
+        budget: &Budget,
+    ) -> Result<(), Rejection> {
         let mut named = BTreeSet::new();
         self.may_txn_keys(txn, &mut named)?;
-        named.into_iter().try_for_each(|id| leases.read().permit_use(id, self.identity, self.rights, budget))
+        named.into_iter().try_for_each(|id| {
+            leases
+                .read()
+                .permit_use(id, self.identity, self.rights, budget)
+        })
     }
 
-    /// Checks both branches, including nested transactions: the choice of the branch must not reveal data that the user
-    /// may not read. Adds the leases that need a check to `named`.
-    fn may_txn_keys(self, txn: &TxnRequest, named: &mut BTreeSet<LeaseId>) -> Result<(), Rejection> {
+    /// Checks both branches, including nested transactions: the choice of the branch must not
+    /// reveal data that the user may not read. Adds the leases that need a check to `named`.
+    fn may_txn_keys(
+        self,
+        txn: &TxnRequest,
+        named: &mut BTreeSet<LeaseId>,
+    ) -> Result<(), Rejection> {
         self.rights.may_read_txn(txn)?;
         for op in txn.success.iter().chain(&txn.failure) {
             match op {

@@ -1,7 +1,9 @@
-//! Usage of the namespaces with a quota. It is part of the state, because it decides about refusals.
+//! Usage of the namespaces with a quota. It is part of the state, because it decides about
+//! refusals.
 //!
-//! A namespace is measured once, when it gets its first quota, and updated with every event from then on. Readers share
-//! the numbers under a short lock; writers take it only if there is something to count.
+//! A namespace is measured once, when it gets its first quota, and updated with every event from
+//! then on. Readers share the numbers under a short lock; writers take it only if there is
+//! something to count.
 //!
 //! ```text
 //! tenant = keys:u64 bytes:u64 sessions:u64 quota          big-endian; the quota in the binary form of `model`
@@ -67,18 +69,28 @@ impl Tenants {
         }
         let mut after: BTreeMap<&[u8], (Tenant, Usage)> = BTreeMap::new();
         for event in events {
-            let Some((name, rest)) = namespace_of(&event.kv.key) else { continue };
-            let Some(tenant) = self.get(name) else { continue };
+            let Some((name, rest)) = namespace_of(&event.kv.key) else {
+                continue;
+            };
+            let Some(tenant) = self.get(name) else {
+                continue;
+            };
             let (_, usage) = after.entry(name).or_insert((tenant, tenant.usage));
             *usage = moved(*usage, event, rest);
         }
-        after.into_values().try_for_each(|(tenant, after)| tenant.quota.check(tenant.usage, after))
+        after
+            .into_values()
+            .try_for_each(|(tenant, after)| tenant.quota.check(tenant.usage, after))
     }
 
     /// Updates the usage by an event.
     pub(crate) fn follow(&mut self, event: &Event) {
-        let Some((name, rest)) = namespace_of(&event.kv.key) else { return };
-        let Some(tenant) = self.by_name.get_mut(name) else { return };
+        let Some((name, rest)) = namespace_of(&event.kv.key) else {
+            return;
+        };
+        let Some(tenant) = self.by_name.get_mut(name) else {
+            return;
+        };
         tenant.usage = moved(tenant.usage, event, rest);
         if !self.unflushed.contains(name) {
             self.unflushed.insert(Bytes::copy_from_slice(name));
@@ -89,15 +101,24 @@ impl Tenants {
     pub(crate) fn take_unflushed(&mut self) -> BTreeMap<Bytes, Option<Bytes>> {
         let names = std::mem::take(&mut self.unflushed);
         let record = |name: &Bytes| self.by_name.get(name).map(Tenant::encode);
-        names.into_iter().map(|name| (format::tenant_key(&name), record(&name))).collect()
+        names
+            .into_iter()
+            .map(|name| (format::tenant_key(&name), record(&name)))
+            .collect()
     }
 }
 
 impl Tenant {
     pub(crate) fn encode(&self) -> Bytes {
-        let Usage { keys, bytes, sessions } = self.usage;
+        let Usage {
+            keys,
+            bytes,
+            sessions,
+        } = self.usage;
         let mut out = BytesMut::with_capacity(96);
-        [keys, bytes, sessions].into_iter().for_each(|number| out.put_u64(number));
+        [keys, bytes, sessions]
+            .into_iter()
+            .for_each(|number| out.put_u64(number));
         out.put_slice(&self.quota.encode());
         out.freeze()
     }
@@ -105,7 +126,11 @@ impl Tenant {
     fn decode(record: &[u8]) -> Result<Self, Fault> {
         const DAMAGED: Fault = Fault::Damaged("tenant");
         let (mut numbers, quota) = record.split_at_checked(24).ok_or(DAMAGED)?;
-        let usage = Usage { keys: numbers.get_u64(), bytes: numbers.get_u64(), sessions: numbers.get_u64() };
+        let usage = Usage {
+            keys: numbers.get_u64(),
+            bytes: numbers.get_u64(),
+            sessions: numbers.get_u64(),
+        };
         let quota = Quota::decode(Bytes::copy_from_slice(quota)).map_err(|_| DAMAGED)?;
         Ok(Self { quota, usage })
     }
@@ -113,7 +138,10 @@ impl Tenant {
 
 /// The usage of a namespace after an event of a key with `rest` behind the namespace's name.
 fn moved(usage: Usage, event: &Event, rest: &[u8]) -> Usage {
-    let before = event.previous.as_ref().map_or_else(Usage::default, |previous| Usage::of(previous, rest));
+    let before = event
+        .previous
+        .as_ref()
+        .map_or_else(Usage::default, |previous| Usage::of(previous, rest));
     let after = match event.kind {
         EventKind::Put => Usage::of(&event.kv, rest),
         EventKind::Delete => Usage::default(),

@@ -3,10 +3,20 @@
 use super::*;
 
 fn keys() -> Vec<Bytes> {
-    [&b"a"[..], b"a\0", b"a\0\0", b"a\0\xff", b"a\x01", b"aa", b"\0", b"\xff", b"\xff\xff"]
-        .into_iter()
-        .map(Bytes::from_static)
-        .collect()
+    [
+        &b"a"[..],
+        b"a\0",
+        b"a\0\0",
+        b"a\0\xff",
+        b"a\x01",
+        b"aa",
+        b"\0",
+        b"\xff",
+        b"\xff\xff",
+    ]
+    .into_iter()
+    .map(Bytes::from_static)
+    .collect()
 }
 
 fn kv(key: &Bytes) -> KeyValue {
@@ -26,10 +36,15 @@ fn keys_of_superseded_versions_sort_by_key_then_successor() {
     users.sort();
     let stored: Vec<Bytes> = users
         .iter()
-        .flat_map(|key| [1, 255, 256, i64::MAX].map(|successor| history_key(key, Revision::new(successor))))
+        .flat_map(|key| {
+            [1, 255, 256, i64::MAX].map(|successor| history_key(key, Revision::new(successor)))
+        })
         .collect();
     assert!(stored.is_sorted());
-    for (stored, user) in stored.iter().zip(users.iter().flat_map(|key| std::iter::repeat_n(key, 4))) {
+    for (stored, user) in stored
+        .iter()
+        .zip(users.iter().flat_map(|key| std::iter::repeat_n(key, 4)))
+    {
         assert_eq!(HistoryKey::decode(stored).unwrap().key(), user);
     }
 }
@@ -46,12 +61,24 @@ fn bounds_hold_exactly_the_keys_of_the_range() {
             }
     };
     for start in &users {
-        for end in users.iter().cloned().chain([Bytes::new(), Bytes::from_static(b"\0")]) {
+        for end in users
+            .iter()
+            .cloned()
+            .chain([Bytes::new(), Bytes::from_static(b"\0")])
+        {
             let range = KeyRange::from_wire(start.clone(), end);
             for key in &users {
                 let history = history_key(key, Revision::new(9));
-                assert_eq!(inside(&current_key(key), current_bounds(&range)), range.contains(key), "{range:?} {key:?}");
-                assert_eq!(inside(&history, history_bounds(&range)), range.contains(key), "{range:?} {key:?}");
+                assert_eq!(
+                    inside(&current_key(key), current_bounds(&range)),
+                    range.contains(key),
+                    "{range:?} {key:?}"
+                );
+                assert_eq!(
+                    inside(&history, history_bounds(&range)),
+                    range.contains(key),
+                    "{range:?} {key:?}"
+                );
             }
         }
     }
@@ -61,43 +88,97 @@ fn bounds_hold_exactly_the_keys_of_the_range() {
 fn records_survive_a_round_trip() {
     for key in keys() {
         let kv = kv(&key);
-        assert_eq!(decode_version(key.clone(), version_record(&kv)).unwrap(), kv);
-        assert_eq!(mod_revision_of(&version_record(&kv)).unwrap(), kv.mod_revision);
-        let put = Event { kind: EventKind::Put, kv: kv.clone(), previous: None };
-        assert_eq!(decode_event(kv.mod_revision, event_record(&put)).unwrap(), put);
-        let gone = KeyValue { key: key.clone(), mod_revision: Revision::new(8), ..KeyValue::default() };
-        let delete = Event { kind: EventKind::Delete, kv: gone, previous: None };
-        assert_eq!(decode_event(Revision::new(8), event_record(&delete)).unwrap(), delete);
+        assert_eq!(
+            decode_version(key.clone(), version_record(&kv)).unwrap(),
+            kv
+        );
+        assert_eq!(
+            mod_revision_of(&version_record(&kv)).unwrap(),
+            kv.mod_revision
+        );
+        let put = Event {
+            kind: EventKind::Put,
+            kv: kv.clone(),
+            previous: None,
+        };
+        assert_eq!(
+            decode_event(kv.mod_revision, event_record(&put)).unwrap(),
+            put
+        );
+        let gone = KeyValue {
+            key: key.clone(),
+            mod_revision: Revision::new(8),
+            ..KeyValue::default()
+        };
+        let delete = Event {
+            kind: EventKind::Delete,
+            kv: gone,
+            previous: None,
+        };
+        assert_eq!(
+            decode_event(Revision::new(8), event_record(&delete)).unwrap(),
+            delete
+        );
         for kib in [0, 1, i64::MAX] {
-            let (lease, size) = (LeaseId::new(-1), DataSize { keys: 1, kib });
+            let lease = LeaseId::new(-1);
+            let size = DataSize { keys: 1, kib };
             let decoded = decode_attachment(&attachment_key(lease, &key), &attachment_record(size));
             assert_eq!(decoded.unwrap(), (lease, key.clone(), size));
         }
     }
     let head = Head {
         level: Level::OLDEST,
-        applied: Some(LogId { term: Term::new(3), index: LogIndex::new(0) }),
+        applied: Some(LogId {
+            term: Term::new(3),
+            index: LogIndex::new(0),
+        }),
         revision: Revision::new(9),
         compact_revision: Revision::new(4),
         live_bytes: 77,
     };
     assert_eq!(Head::decode(&head.encode()).unwrap(), head);
-    let position = Position { revision: Revision::new(5), sub: 6 };
-    let cursor = Cursor { next: position, floor: Revision::new(9) };
+    let position = Position {
+        revision: Revision::new(5),
+        sub: 6,
+    };
+    let cursor = Cursor {
+        next: position,
+        floor: Revision::new(9),
+    };
     assert_eq!(Cursor::decode(&cursor.encode()).unwrap(), cursor);
     assert_eq!(decode_log_key(&log_key(position)).unwrap(), position);
-    for (key, owner, charged_to) in [(&b""[..], "", ""), (&b"lk/7"[..], "https://issuer#subject", "user")] {
-        let record = LeaseRecord { ttl: 1, remaining: 2, key, owner, charged_to, is_chosen: !owner.is_empty() };
-        assert_eq!(decode_lease(&lease_key(LeaseId::new(7)), &record.encode()).unwrap(), (LeaseId::new(7), record));
+    for (key, owner, charged_to) in [
+        (&b""[..], "", ""),
+        (&b"lk/7"[..], "https://issuer#subject", "user"),
+    ] {
+        let record = LeaseRecord {
+            ttl: 1,
+            remaining: 2,
+            key,
+            owner,
+            charged_to,
+            is_chosen: !owner.is_empty(),
+        };
+        assert_eq!(
+            decode_lease(&lease_key(LeaseId::new(7)), &record.encode()).unwrap(),
+            (LeaseId::new(7), record)
+        );
     }
 }
 
 #[test]
 fn damaged_records_are_faults_not_panics() {
-    let full = event_record(&Event { kind: EventKind::Put, kv: kv(&Bytes::from_static(b"key")), previous: None });
+    let full = event_record(&Event {
+        kind: EventKind::Put,
+        kv: kv(&Bytes::from_static(b"key")),
+        previous: None,
+    });
     // Only the value at the end may be shorter, because it has no length.
     for length in 0..full.len() - 5 {
-        assert!(decode_event(Revision::new(1), full.slice(..length)).is_err(), "{length}");
+        assert!(
+            decode_event(Revision::new(1), full.slice(..length)).is_err(),
+            "{length}"
+        );
     }
     assert!(decode_version(Bytes::new(), Bytes::from_static(&[0xff; 30])).is_err());
     assert!(Head::decode(b"short").is_err() && Cursor::decode(b"short").is_err());
@@ -108,7 +189,10 @@ fn damaged_records_are_faults_not_panics() {
 #[test]
 fn nothing_is_read_after_a_level_that_is_not_supported() {
     let newer = Level::NEWEST.next().get().to_be_bytes();
-    assert!(matches!(Head::decode(&newer), Err(Fault::UnsupportedLevel(_))));
+    assert!(matches!(
+        Head::decode(&newer),
+        Err(Fault::UnsupportedLevel(_))
+    ));
     let own = Level::NEWEST.get().to_be_bytes();
     assert!(matches!(Head::decode(&own), Err(Fault::Damaged("head"))));
 }

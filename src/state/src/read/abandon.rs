@@ -16,7 +16,11 @@ pub(super) struct CallerView {
 
 impl CallerView {
     fn check(&self) -> Result<(), Fault> {
-        if self.caller.strong_count() == 0 { Err(Fault::Abandoned) } else { Ok(()) }
+        if self.caller.strong_count() == 0 {
+            Err(Fault::Abandoned)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -28,7 +32,11 @@ impl View for CallerView {
 
     fn range(&self, start: Bound<&[u8]>, end: Bound<&[u8]>) -> Entries<'_> {
         match self.check() {
-            Ok(()) => Box::new(self.store.range(start, end).map(move |entry| self.check().and(entry))),
+            Ok(()) => Box::new(
+                self.store
+                    .range(start, end)
+                    .map(move |entry| self.check().and(entry)),
+            ),
             Err(fault) => Box::new(std::iter::once(Err(fault))),
         }
     }

@@ -1,4 +1,5 @@
-//! Counts of the keys in a range: the sum of the blocks within it, and a read of the keys at its two edges.
+//! Counts of the keys in a range: the sum of the blocks within it, and a read of the keys at its
+//! two edges.
 //!
 //! For an older revision, the events after it are subtracted.
 
@@ -17,21 +18,31 @@ use crate::{DataSize, Fault};
 /// [Weight](DataSize::weight) of the blocks that one group of entries may always split.
 const SPLIT_WEIGHT_MIN: i64 = if cfg!(test) { 40 } else { 5_000 };
 
-/// Further weight that a group may split for each unit that it adds. A split reads twice as much as the block has gained since the last one.
+/// Further weight that a group may split for each unit that it adds. A split reads twice as much as
+/// the block has gained since the last one.
 const SPLIT_PER_ADDED: i64 = 3;
 
 /// Splits blocks with too many keys. `view` is of the present state, after `changes`.
 ///
-/// One write can fill thousands of blocks, and all other writes wait for the splits. So a group splits the largest ones, and later groups split the rest.
-pub(crate) fn split(counts: &RwLock<KeyCounts>, view: &ReadView, changes: &[Change]) -> Result<(), Fault> {
+/// One write can fill thousands of blocks, and all other writes wait for the splits. So a group
+/// splits the largest ones, and later groups split the rest.
+pub(crate) fn split(
+    counts: &RwLock<KeyCounts>,
+    view: &ReadView,
+    changes: &[Change],
+) -> Result<(), Fault> {
     if counts.read().full.is_empty() {
         return Ok(());
     }
     let events = changes.iter().flat_map(|change| change.events.iter());
-    let added: i64 = events.map(|event| DataSize::step(event).weight().max(0)).sum();
+    let added: i64 = events
+        .map(|event| DataSize::step(event).weight().max(0))
+        .sum();
     let mut weight_left = SPLIT_WEIGHT_MIN + SPLIT_PER_ADDED * added;
     let mut full: Vec<_> = counts.read().full.iter().cloned().collect();
-    full.sort_by_cached_key(|start| Reverse(counts.read().blocks.get(start).map(|size| size.weight())));
+    full.sort_by_cached_key(|start| {
+        Reverse(counts.read().blocks.get(start).map(|size| size.weight()))
+    });
     for start in full {
         if weight_left <= 0 {
             break;
@@ -39,7 +50,9 @@ pub(crate) fn split(counts: &RwLock<KeyCounts>, view: &ReadView, changes: &[Chan
         counts.write().full.remove(&start);
         let (range, size) = {
             let counts = counts.read();
-            let Some(range) = counts.range_of(&start) else { continue };
+            let Some(range) = counts.range_of(&start) else {
+                continue;
+            };
             (range, counts.blocks[&start])
         };
         if !is_full(size) {
@@ -50,29 +63,45 @@ pub(crate) fn split(counts: &RwLock<KeyCounts>, view: &ReadView, changes: &[Chan
         let parts_count = (keys / (BLOCK_KEYS_MAX / 2)).max(1);
         let part_keys = (keys + parts_count - 1) / parts_count;
         let mut parts = vec![(start, DataSize::default())];
-        // It ends at the last key. Otherwise, each split would also read the deleted keys behind it.
-        for found in Merge::open(view, &range, view.revision).take(usize::try_from(keys).unwrap_or(0)) {
+        // It ends at the last key. Otherwise, each split would also read the deleted keys behind
+        // it.
+        for found in
+            Merge::open(view, &range, view.revision).take(usize::try_from(keys).unwrap_or(0))
+        {
             let kv = found?.into_kv()?;
             let size = DataSize::of(&kv);
             match parts.last_mut() {
-                Some((_, part)) if part.keys < part_keys && part.kib + size.kib <= BLOCK_KIB_MAX / 2 => {
+                Some((_, part))
+                    if part.keys < part_keys && part.kib + size.kib <= BLOCK_KIB_MAX / 2 =>
+                {
                     *part = *part + size
                 }
                 Some(_) | None => parts.push((Bytes::copy_from_slice(&kv.key), size)),
             }
         }
         let mut counts = counts.write();
-        counts.unflushed.extend(parts.iter().map(|(start, _)| start.clone()));
+        counts
+            .unflushed
+            .extend(parts.iter().map(|(start, _)| start.clone()));
         counts.blocks.extend(parts);
     }
     Ok(())
 }
 
-/// The number of keys in `range` at `at`; none if that takes much more than `looks_max` reads of keys and events. At an
-/// older revision it can take as many reads as there were keys.
-pub(crate) fn count(view: &ReadView, range: &KeyRange, at: Revision, looks_max: usize) -> Result<Option<i64>, Fault> {
-    let looks_max = i64::try_from(looks_max).unwrap_or(i64::MAX).max(2 * BLOCK_KEYS_MAX);
-    count_by(view, range, at, looks_max, |edge| read(view, edge, at, looks_max))
+/// The number of keys in `range` at `at`; none if that takes much more than `looks_max` reads of
+/// keys and events. At an older revision it can take as many reads as there were keys.
+pub(crate) fn count(
+    view: &ReadView,
+    range: &KeyRange,
+    at: Revision,
+    looks_max: usize,
+) -> Result<Option<i64>, Fault> {
+    let looks_max = i64::try_from(looks_max)
+        .unwrap_or(i64::MAX)
+        .max(2 * BLOCK_KEYS_MAX);
+    count_by(view, range, at, looks_max, |edge| {
+        read(view, edge, at, looks_max)
+    })
 }
 
 /// Counts as [`count`] does. `read` counts the keys of a range that contains no whole block.
@@ -86,17 +115,22 @@ pub(crate) fn count_by(
     let Some((blocks, keys)) = sum_blocks(view, range, at, looks_max)? else {
         return read(range);
     };
-    let before = KeyRange::Span { start: range.start().clone(), end: blocks.start().clone() };
+    let before = KeyRange::Span {
+        start: range.start().clone(),
+        end: blocks.start().clone(),
+    };
     let after = match blocks {
         KeyRange::Span { end, .. } => read(&range.rest_from(end))?,
         KeyRange::Single(_) | KeyRange::From(_) => Some(0),
     };
     let before = read(&before)?;
-    Ok(before.zip(after).map(|(before, after)| before + keys + after))
+    Ok(before
+        .zip(after)
+        .map(|(before, after)| before + keys + after))
 }
 
-/// The blocks within `range` and their number of keys at `at`, if that costs less than reading the keys, and at most
-/// `looks_max` events.
+/// The blocks within `range` and their number of keys at `at`, if that costs less than reading the
+/// keys, and at most `looks_max` events.
 fn sum_blocks(
     view: &ReadView,
     range: &KeyRange,
@@ -104,7 +138,14 @@ fn sum_blocks(
     looks_max: i64,
 ) -> Result<Option<(KeyRange, i64)>, Fault> {
     let blocks = view.shared.key_counts.read().within(range);
-    let Some(Blocks { range, size, revision }) = blocks else { return Ok(None) };
+    let Some(Blocks {
+        range,
+        size,
+        revision,
+    }) = blocks
+    else {
+        return Ok(None);
+    };
     let mut keys = size.keys;
     if revision <= at {
         return Ok(Some((range, keys)));
@@ -113,13 +154,19 @@ fn sum_blocks(
     if now.compact_revision > at {
         return Ok(None);
     }
-    let (keys_now, mut events) = (keys, 0);
+    let keys_now = keys;
+    let mut events = 0;
     for change in history::changes(&now, at.next()) {
         let change = change?;
         if change.revision > revision {
             break;
         }
-        keys -= change.events.iter().filter(|event| range.contains(&event.kv.key)).map(step).sum::<i64>();
+        keys -= change
+            .events
+            .iter()
+            .filter(|event| range.contains(&event.kv.key))
+            .map(step)
+            .sum::<i64>();
         events += change.events.len() as i64;
         if events > keys_now.min(looks_max) {
             return Ok(None);
@@ -129,7 +176,12 @@ fn sum_blocks(
 }
 
 /// Counts keys by reading them; none if their [weight](DataSize::weight) is above `weight_max`.
-fn read(view: &ReadView, range: &KeyRange, at: Revision, weight_max: i64) -> Result<Option<i64>, Fault> {
+fn read(
+    view: &ReadView,
+    range: &KeyRange,
+    at: Revision,
+    weight_max: i64,
+) -> Result<Option<i64>, Fault> {
     let mut size = DataSize::default();
     for found in Merge::open(view, range, at) {
         size = size + DataSize::of(&found?.into_kv()?);

@@ -1,8 +1,8 @@
 //! Checksums by which members detect that they differ.
 //!
-//! A checksum covers the state that a reader can see, in a fixed order: the keys as of the compact revision, then every
-//! later event; and separately leases, facts and quotas. It does not depend on the place of the data, in a memtable or
-//! in the store, nor on the times of flushes.
+//! A checksum covers the state that a reader can see, in a fixed order: the keys as of the compact
+//! revision, then every later event; and separately leases, facts and quotas. It does not depend on
+//! the place of the data, in a memtable or in the store, nor on the times of flushes.
 
 use std::sync::Arc;
 
@@ -45,7 +45,12 @@ pub(crate) fn hash_kv(view: &ReadView, asked: Revision) -> Result<HashKv, ReadEr
         }
         change.events.iter().for_each(|event| digest.event(event));
     }
-    Ok(HashKv { hash: digest.0, hash_revision, compact_revision, revision: view.revision })
+    Ok(HashKv {
+        hash: digest.0,
+        hash_revision,
+        compact_revision,
+        revision: view.revision,
+    })
 }
 
 /// The checksum of the whole state: keys, history, leases, facts and quotas with their usage.
@@ -77,7 +82,9 @@ struct Digest(u32);
 impl Digest {
     fn leases(&mut self, leases: &LeaseTable) {
         for (id, ttl, remaining) in leases.all() {
-            [id.get(), ttl, remaining].into_iter().for_each(|number| self.number(number));
+            [id.get(), ttl, remaining]
+                .into_iter()
+                .for_each(|number| self.number(number));
             let info = leases.info(id).expect("it is among all leases");
             self.bytes(info.owner.as_bytes());
             if info.is_chosen {
@@ -101,7 +108,9 @@ impl Digest {
     fn version(&mut self, kv: &KeyValue) {
         self.number(kv.mod_revision.get());
         self.bytes(&kv.key);
-        [kv.create_revision.get(), kv.version, kv.lease.get()].into_iter().for_each(|number| self.number(number));
+        [kv.create_revision.get(), kv.version, kv.lease.get()]
+            .into_iter()
+            .for_each(|number| self.number(number));
         self.bytes(&kv.value);
     }
 

@@ -10,15 +10,34 @@ use crate::layers::ReadView;
 use crate::{Fault, stored};
 
 /// All visible changes from `from` on. Those from the store lack the previous versions.
-pub(crate) fn changes(view: &ReadView, from: Revision) -> impl Iterator<Item = Result<Change, Fault>> + '_ {
-    // The view may hold more revisions than the layers list; those changes are taken from the memtables.
-    let events = stored::events(&*view.store, Position { revision: from, sub: 0 }, view.layers.base());
+pub(crate) fn changes(
+    view: &ReadView,
+    from: Revision,
+) -> impl Iterator<Item = Result<Change, Fault>> + '_ {
+    // The view may hold more revisions than the layers list; those changes are taken from the
+    // memtables.
+    let events = stored::events(
+        &*view.store,
+        Position {
+            revision: from,
+            sub: 0,
+        },
+        view.layers.base(),
+    );
     let mut memtables: Vec<_> = view.layers.memtables().collect();
     memtables.reverse();
-    let recent = memtables.into_iter().flat_map(move |memtable| memtable.changes(from));
-    let recent = recent.map(|(revision, events)| Change { revision, events: Arc::clone(events) });
+    let recent = memtables
+        .into_iter()
+        .flat_map(move |memtable| memtable.changes(from));
+    let recent = recent.map(|(revision, events)| Change {
+        revision,
+        events: Arc::clone(events),
+    });
     let recent = recent.take_while(|change| change.revision <= view.revision);
-    ByRevision { events: events.peekable() }.chain(recent.map(Ok))
+    ByRevision {
+        events: events.peekable(),
+    }
+    .chain(recent.map(Ok))
 }
 
 /// Groups the events of each revision.
@@ -35,11 +54,15 @@ impl<I: Iterator<Item = Result<(Position, Event), Fault>>> Iterator for ByRevisi
             Err(fault) => return Some(Err(fault)),
         };
         let mut events = vec![first];
-        let is_same =
-            |next: &Result<(Position, Event), Fault>| next.as_ref().is_ok_and(|next| next.0.revision == revision);
+        let is_same = |next: &Result<(Position, Event), Fault>| {
+            next.as_ref().is_ok_and(|next| next.0.revision == revision)
+        };
         while let Some(Ok((_, event))) = self.events.next_if(is_same) {
             events.push(event);
         }
-        Some(Ok(Change { revision, events: events.into() }))
+        Some(Ok(Change {
+            revision,
+            events: events.into(),
+        }))
     }
 }

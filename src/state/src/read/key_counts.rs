@@ -1,10 +1,11 @@
-//! Numbers and sizes of live keys in blocks of neighbouring keys, so that a range can be measured without reading it.
+//! Numbers and sizes of live keys in blocks of neighbouring keys, so that a range can be measured
+//! without reading it.
 //!
-//! etcd's responses contain the number of keys in the range, even if the request has a small limit (`count.rs`). The
-//! machine updates the blocks.
+//! etcd's responses contain the number of keys in the range, even if the request has a small limit
+//! (`count.rs`). The machine updates the blocks.
 //!
-//! The boundaries of blocks affect no response, so members may differ in them. The store keeps the numbers; otherwise a
-//! member would read all its keys at each start.
+//! The boundaries of blocks affect no response, so members may differ in them. The store keeps the
+//! numbers; otherwise a member would read all its keys at each start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -26,7 +27,8 @@ const FIRST: Bytes = Bytes::from_static(&[0]);
 /// The amount of data in each block.
 #[derive(Debug)]
 pub(crate) struct KeyCounts {
-    /// Amount of data by the first possible key of the block. A block ends where the next one begins.
+    /// Amount of data by the first possible key of the block. A block ends where the next one
+    /// begins.
     pub(super) blocks: BTreeMap<Bytes, DataSize>,
     /// The revision as of which they are right.
     revision: Revision,
@@ -46,7 +48,12 @@ pub(super) struct Blocks {
 impl Default for KeyCounts {
     fn default() -> Self {
         let blocks = BTreeMap::from([(FIRST, DataSize::default())]);
-        Self { blocks, revision: Revision::ZERO, full: BTreeSet::new(), unflushed: BTreeSet::new() }
+        Self {
+            blocks,
+            revision: Revision::ZERO,
+            full: BTreeSet::new(),
+            unflushed: BTreeSet::new(),
+        }
     }
 }
 
@@ -56,7 +63,10 @@ impl KeyCounts {
         if record.len() != 16 {
             return Err(Fault::Damaged("number of keys"));
         }
-        let size = DataSize { keys: record.get_i64(), kib: record.get_i64() };
+        let size = DataSize {
+            keys: record.get_i64(),
+            kib: record.get_i64(),
+        };
         let start = format::decode_key_count_key(key)?;
         if is_full(size) {
             self.full.insert(start.clone());
@@ -72,8 +82,13 @@ impl KeyCounts {
 
     /// Updates the numbers by a change.
     pub(crate) fn follow(&mut self, change: &Change) {
-        let steps = change.events.iter().map(|event| (&event.kv.key, DataSize::step(event)));
-        let mut steps = steps.filter(|(_, step)| *step != DataSize::default()).peekable();
+        let steps = change
+            .events
+            .iter()
+            .map(|event| (&event.kv.key, DataSize::step(event)));
+        let mut steps = steps
+            .filter(|(_, step)| *step != DataSize::default())
+            .peekable();
         while let Some((key, mut sum)) = steps.next() {
             if steps.peek().is_some() {
                 // A wide delete has neighbours of the same block.
@@ -92,13 +107,18 @@ impl KeyCounts {
         let block = self.blocks.range_mut::<[u8], _>(until_key).next_back();
         let (start, size) = block.expect("no key is before the first block");
         *size = *size + step;
-        let (start, size) = (start.clone(), *size);
+        let start = start.clone();
+        let size = *size;
         if is_full(size) {
             self.full.insert(start.clone());
         }
-        // Deletes must not leave many small blocks behind, because the measure of a range visits all its blocks.
+        // Deletes must not leave many small blocks behind, because the measure of a range visits
+        // all its blocks.
         if step.weight() < 0 && is_small(size) {
-            let next = self.blocks.range::<Bytes, _>((Bound::Excluded(&start), Bound::Unbounded)).next();
+            let next = self
+                .blocks
+                .range::<Bytes, _>((Bound::Excluded(&start), Bound::Unbounded))
+                .next();
             if let Some(next) = next.map(|(next, _)| next.clone()) {
                 self.merge_into_previous(&next);
             }
@@ -107,10 +127,13 @@ impl KeyCounts {
         self.unflushed.insert(start);
     }
 
-    /// Extends the previous block over the block that begins with `start`, if that one is empty or both together are small.
+    /// Extends the previous block over the block that begins with `start`, if that one is empty or
+    /// both together are small.
     fn merge_into_previous(&mut self, start: &Bytes) {
         let size = self.blocks[start];
-        let Some((previous, sum)) = self.blocks.range_mut::<Bytes, _>(..start).next_back() else { return };
+        let Some((previous, sum)) = self.blocks.range_mut::<Bytes, _>(..start).next_back() else {
+            return;
+        };
         if size.keys == 0 || is_small(*sum + size) {
             *sum = *sum + size;
             self.unflushed.extend([previous.clone(), start.clone()]);
@@ -129,14 +152,21 @@ impl KeyCounts {
         let mut blocks = self.blocks.range::<Bytes, _>(start..);
         let (first, _) = blocks.next().filter(|(first, _)| *first == start)?;
         Some(match blocks.next() {
-            Some((end, _)) => KeyRange::Span { start: first.clone(), end: end.clone() },
+            Some((end, _)) => KeyRange::Span {
+                start: first.clone(),
+                end: end.clone(),
+            },
             None => KeyRange::From(first.clone()),
         })
     }
 
     /// The range of the block with a key.
     fn block_of(&self, key: &Bytes) -> KeyRange {
-        let start = self.blocks.range::<Bytes, _>(..=key).next_back().map_or(FIRST, |(start, _)| start.clone());
+        let start = self
+            .blocks
+            .range::<Bytes, _>(..=key)
+            .next_back()
+            .map_or(FIRST, |(start, _)| start.clone());
         self.range_of(&start).expect("it is the start of a block")
     }
 
@@ -150,11 +180,15 @@ impl KeyCounts {
         if range.is_empty() {
             return None;
         }
-        let mut starts =
-            self.blocks.range::<Bytes, _>((Bound::Included(start), end.map_or(Bound::Unbounded, Bound::Included)));
+        let mut starts = self.blocks.range::<Bytes, _>((
+            Bound::Included(start),
+            end.map_or(Bound::Unbounded, Bound::Included),
+        ));
         let (first, size) = starts.next()?;
         // The last block that begins in a range may end after it.
-        let (mut last, mut sum, mut open) = (first, DataSize::default(), *size);
+        let mut last = first;
+        let mut sum = DataSize::default();
+        let mut open = *size;
         for (start, size) in starts {
             sum = sum + open;
             (last, open) = (start, *size);
@@ -162,20 +196,35 @@ impl KeyCounts {
         let (range, size) = match end {
             None => (KeyRange::From(first.clone()), sum + open),
             Some(_) if last == first => return None,
-            Some(_) => (KeyRange::Span { start: first.clone(), end: last.clone() }, sum),
+            Some(_) => (
+                KeyRange::Span {
+                    start: first.clone(),
+                    end: last.clone(),
+                },
+                sum,
+            ),
         };
-        Some(Blocks { range, size, revision: self.revision })
+        Some(Blocks {
+            range,
+            size,
+            revision: self.revision,
+        })
     }
 
     /// Amount of data in the whole blocks within `range`. It lacks the keys at both edges.
     pub(crate) fn size_within(&self, range: &KeyRange) -> DataSize {
-        self.within(range).map(|blocks| blocks.size).unwrap_or_default()
+        self.within(range)
+            .map(|blocks| blocks.size)
+            .unwrap_or_default()
     }
 
     /// Amount of data in the blocks that overlap `range`. It includes other keys at both edges.
     pub(crate) fn size_around(&self, range: &KeyRange) -> DataSize {
         let first = self.blocks.range::<Bytes, _>(..range.start()).next_back();
-        let rest = self.blocks.range::<Bytes, _>(range.start()..).take_while(|(start, _)| range.contains(start));
+        let rest = self
+            .blocks
+            .range::<Bytes, _>(range.start()..)
+            .take_while(|(start, _)| range.contains(start));
         first.into_iter().chain(rest).map(|(_, size)| *size).sum()
     }
 
@@ -183,7 +232,10 @@ impl KeyCounts {
     pub(crate) fn take_unflushed(&mut self) -> BTreeMap<Bytes, Option<Bytes>> {
         let starts = std::mem::take(&mut self.unflushed);
         let record = |start: &Bytes| self.blocks.get(start).copied().map(encode);
-        starts.into_iter().map(|start| (format::key_count_key(&start), record(&start))).collect()
+        starts
+            .into_iter()
+            .map(|start| (format::key_count_key(&start), record(&start)))
+            .collect()
     }
 }
 
@@ -198,7 +250,9 @@ const fn is_small(size: DataSize) -> bool {
 }
 
 fn encode(size: DataSize) -> Bytes {
-    [size.keys.to_be_bytes(), size.kib.to_be_bytes()].concat().into()
+    [size.keys.to_be_bytes(), size.kib.to_be_bytes()]
+        .concat()
+        .into()
 }
 
 /// The records for a store with these keys, which must be in ascending order.
@@ -213,7 +267,11 @@ pub(crate) fn records<'a>(kvs: impl Iterator<Item = &'a KeyValue>) -> BTreeMap<B
         let size = counts.blocks.entry(start.clone()).or_default();
         *size = *size + DataSize::of(kv);
     }
-    counts.blocks.into_iter().map(|(start, size)| (format::key_count_key(&start), encode(size))).collect()
+    counts
+        .blocks
+        .into_iter()
+        .map(|(start, size)| (format::key_count_key(&start), encode(size)))
+        .collect()
 }
 
 /// Change of the number of keys by an event.
@@ -226,5 +284,8 @@ pub(crate) fn step(event: &Event) -> i64 {
 
 /// Whether a change affects the amount of data.
 pub(crate) fn is_counted(change: &Change) -> bool {
-    change.events.iter().any(|event| DataSize::step(event) != DataSize::default())
+    change
+        .events
+        .iter()
+        .any(|event| DataSize::step(event) != DataSize::default())
 }

@@ -1,7 +1,7 @@
 //! The present versions of many keys, for the end of a lease and for large edits.
 //!
-//! Reading one key from the store takes as long as several steps of a scan. So keys that lie close together are found
-//! by one scan.
+//! Reading one key from the store takes as long as several steps of a scan. So keys that lie close
+//! together are found by one scan.
 
 use std::collections::BTreeMap;
 
@@ -24,28 +24,36 @@ const STEPS_OF_A_READ: i64 = 8;
 /// Number of keys from which it is faster to sort the memtables than to search them for each key.
 const KEYS_TO_SORT_FOR: usize = if cfg!(test) { 8 } else { 100_000 };
 
-/// Passes the newest version of each key to `visit`, in memory that may be kept. The keys must exist and ascend. Only
-/// for the machine, as [`ReadView::newest_to_keep`].
+/// Passes the newest version of each key to `visit`, in memory that may be kept. The keys must
+/// exist and ascend. Only for the machine, as [`ReadView::newest_to_keep`].
 pub(crate) fn for_each<'k>(
     view: &ReadView,
     keys: impl IntoIterator<Item = &'k Bytes>,
     mut visit: impl FnMut(KeyValue) -> Result<(), ReadError>,
 ) -> Result<(), ReadError> {
-    let (mut keys, mut copies) = (keys.into_iter(), Copies::default());
+    let mut keys = keys.into_iter();
+    let mut copies = Copies::default();
     let is_sorted = keys.size_hint().0 >= KEYS_TO_SORT_FOR;
     loop {
         let part: Vec<&Bytes> = keys.by_ref().take(KEYS_PER_SCAN).collect();
         if part.is_empty() {
             return Ok(());
         }
-        let span = KeyRange::Span { start: Bytes::clone(part[0]), end: after(part[part.len() - 1]) };
+        let span = KeyRange::Span {
+            start: Bytes::clone(part[0]),
+            end: after(part[part.len() - 1]),
+        };
         let dense = is_dense(view, &span, part.len()).then_some(span);
         let mut scan = dense.as_ref().map(|range| match is_sorted {
             true => Merge::open(view, range, view.revision),
             false => Merge::new(vec![Box::new(stored::newest(&*view.store, range))]),
         });
         for key in part {
-            let recent = if is_sorted && scan.is_some() { None } else { view.layers.find(key, view.revision) };
+            let recent = if is_sorted && scan.is_some() {
+                None
+            } else {
+                view.layers.find(key, view.revision)
+            };
             let kv = match (recent, &mut scan) {
                 (Some(event), _) => event.live().cloned(),
                 (None, Some(scan)) => find(scan, key, &mut copies)?,
@@ -56,24 +64,35 @@ pub(crate) fn for_each<'k>(
     }
 }
 
-/// The newest versions of those `keys` that lie close together; `None` for a key that does not exist. The keys must ascend.
-/// Only for the machine, as [`ReadView::newest_to_keep`].
-pub(crate) fn close_together(view: &ReadView, keys: &[Bytes]) -> Result<BTreeMap<Bytes, Option<KeyValue>>, Fault> {
-    let (mut versions, mut copies) = (Vec::new(), Copies::default());
+/// The newest versions of those `keys` that lie close together; `None` for a key that does not
+/// exist. The keys must ascend. Only for the machine, as [`ReadView::newest_to_keep`].
+pub(crate) fn close_together(
+    view: &ReadView,
+    keys: &[Bytes],
+) -> Result<BTreeMap<Bytes, Option<KeyValue>>, Fault> {
+    let mut versions = Vec::new();
+    let mut copies = Copies::default();
     for part in keys.chunks(KEYS_PER_SCAN) {
-        let span = KeyRange::Span { start: part[0].clone(), end: after(&part[part.len() - 1]) };
+        let span = KeyRange::Span {
+            start: part[0].clone(),
+            end: after(&part[part.len() - 1]),
+        };
         if !is_dense(view, &span, part.len()) {
             continue;
         }
         let scan = Merge::new(vec![Box::new(stored::newest(&*view.store, &span))]);
-        let stored: Vec<KeyValue> = scan.map(|found| found?.into_owned_kv(&mut copies)).collect::<Result<_, _>>()?;
+        let stored: Vec<KeyValue> = scan
+            .map(|found| found?.into_owned_kv(&mut copies))
+            .collect::<Result<_, _>>()?;
         let mut stored = stored.into_iter().peekable();
         for key in part {
             while stored.next_if(|kv| kv.key < *key).is_some() {}
             let stored = stored.next_if(|kv| kv.key == *key);
             versions.push((
                 key.clone(),
-                view.layers.find(key, view.revision).map_or(stored, |event| event.live().cloned()),
+                view.layers
+                    .find(key, view.revision)
+                    .map_or(stored, |event| event.live().cloned()),
             ));
         }
     }

@@ -1,7 +1,8 @@
 //! Ranges in pages, for responses that are too large for memory.
 //!
-//! Each page is a separate read at the revision of the first one. Nothing is kept alive between two pages, so a slow
-//! stream does not prevent the deletion of compacted data. Instead, a compaction beyond its revision ends the stream.
+//! Each page is a separate read at the revision of the first one. Nothing is kept alive between two
+//! pages, so a slow stream does not prevent the deletion of compacted data. Instead, a compaction
+//! beyond its revision ends the stream.
 
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, Revision};
@@ -37,9 +38,20 @@ pub struct Page {
 }
 
 /// Reads the first page of `range` as of `asked`, or of the latest revision if that is zero.
-pub(crate) fn page(view: &ReadView, range: &KeyRange, asked: Revision, bounds: PageBounds) -> Result<Page, ReadError> {
+pub(crate) fn page(
+    view: &ReadView,
+    range: &KeyRange,
+    asked: Revision,
+    bounds: PageBounds,
+) -> Result<Page, ReadError> {
     let at = view.resolve(asked)?;
-    let mut page = Page { kvs: Vec::new(), bytes: 0, next: None, at, revision: view.revision };
+    let mut page = Page {
+        kvs: Vec::new(),
+        bytes: 0,
+        next: None,
+        at,
+        revision: view.revision,
+    };
     for found in Merge::open(view, range, at) {
         let found = found?;
         if page.kvs.len() >= bounds.keys_max || page.bytes >= bounds.bytes_max {

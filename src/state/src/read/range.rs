@@ -1,11 +1,15 @@
-//! Responses to ranges: count, filter, sort, cut, in etcd's order (`server/etcdserver/txn/range.go`).
+//! Responses to ranges: count, filter, sort, cut, in etcd's order
+//! (`server/etcdserver/txn/range.go`).
 //!
-//! The count covers the whole range, regardless of the limit. Keys beyond the limit are counted without being read.
+//! The count covers the whole range, regardless of the limit. Keys beyond the limit are counted
+//! without being read.
 
 use std::cmp::Ordering;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use model::{KeyRange, KeyValue, RangeRequest, RangeResponse, Rejection, Revision, SortOrder, SortTarget};
+use model::{
+    KeyRange, KeyValue, RangeRequest, RangeResponse, Rejection, Revision, SortOrder, SortTarget,
+};
 
 use crate::data_size::counted_bytes;
 use crate::layers::ReadView;
@@ -13,10 +17,12 @@ use crate::read::count;
 use crate::read::scan::Merge;
 use crate::{Fault, ReadError};
 
-/// Number of bytes of a key and its value that count as one more key. A transaction can keep all that it has read in memory: 256 MiB.
+/// Number of bytes of a key and its value that count as one more key. A transaction can keep all
+/// that it has read in memory: 256 MiB.
 pub(crate) const BYTES_OF_A_KEY: usize = 512;
 
-/// Number of bytes of a value that count as one more key in a sort by value. The sort compares each value many times.
+/// Number of bytes of a value that count as one more key in a sort by value. The sort compares each
+/// value many times.
 const SORTED_BYTES_OF_A_KEY: usize = 64;
 
 /// Maximum of that cost for one value. A range has few large values, so each needs few comparisons.
@@ -36,7 +42,8 @@ pub(crate) trait Keys {
     /// The keys of a range in ascending order.
     fn scan<'s>(&'s self, range: &KeyRange) -> Merge<'s>;
 
-    /// Number of keys in a range; none if that takes much more than `looks_max` reads of keys and events.
+    /// Number of keys in a range; none if that takes much more than `looks_max` reads of keys and
+    /// events.
     fn count(&self, range: &KeyRange, looks_max: usize) -> Result<Option<i64>, Fault>;
 }
 
@@ -82,7 +89,10 @@ pub(crate) struct ReadBounds {
 }
 
 impl ReadBounds {
-    pub(crate) const NONE: Self = Self { cost_max: usize::MAX, bytes_max: usize::MAX };
+    pub(crate) const NONE: Self = Self {
+        cost_max: usize::MAX,
+        bytes_max: usize::MAX,
+    };
 }
 
 /// Answers a request, with `revision` in the header; none if reading the keys costs too much.
@@ -98,11 +108,24 @@ pub(crate) fn read(
             range => keys.count(range, bounds.cost_max)?,
         };
         let Some(count) = count else { return Ok(None) };
-        let response = RangeResponse { revision, kvs: Vec::new(), more: false, count };
+        let response = RangeResponse {
+            revision,
+            kvs: Vec::new(),
+            more: false,
+            count,
+        };
         return Ok(Some(Answer { response, cost: 0 }));
     }
-    let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
-    let Some(Found { mut kvs, keys_read, keys_behind, cost }) = find(keys, request, limit, bounds)? else {
+    let limit = usize::try_from(request.limit)
+        .ok()
+        .filter(|limit| *limit > 0);
+    let Some(Found {
+        mut kvs,
+        keys_read,
+        keys_behind,
+        cost,
+    }) = find(keys, request, limit, bounds)?
+    else {
         return Ok(None);
     };
     sort(&mut kvs, request);
@@ -112,7 +135,15 @@ pub(crate) fn read(
         kvs.iter_mut().for_each(|kv| kv.value.clear());
     }
     let count = i64::try_from(keys_read).unwrap_or(i64::MAX) + keys_behind;
-    Ok(Some(Answer { response: RangeResponse { revision, kvs, more, count }, cost }))
+    Ok(Some(Answer {
+        response: RangeResponse {
+            revision,
+            kvs,
+            more,
+            count,
+        },
+        cost,
+    }))
 }
 
 /// Keys for a response.
@@ -131,19 +162,28 @@ fn find(
     keys: &impl Keys,
     request: &RangeRequest,
     limit: Option<usize>,
-    ReadBounds { cost_max, bytes_max }: ReadBounds,
+    ReadBounds {
+        cost_max,
+        bytes_max,
+    }: ReadBounds,
 ) -> Result<Option<Found>, ReadError> {
     let mut found = Found::default();
     if let KeyRange::Single(key) = &request.range {
         let kv = keys.get(key)?;
         found.keys_read = usize::from(kv.is_some());
         found.cost = kv.as_ref().map_or(0, cost);
-        found.kvs.extend(kv.filter(|kv| passes_filters(request, kv)));
+        found
+            .kvs
+            .extend(kv.filter(|kv| passes_filters(request, kv)));
         return Ok(Some(found));
     }
-    // One key more than the limit tells whether there are more. Sorted ranges are cut after sorting.
-    let wanted = limit.filter(|_| is_in_order(request)).map_or(usize::MAX, |limit| limit.saturating_add(1));
-    let (mut kept_bytes, mut unsorted_bytes) = (0, 0);
+    // One key more than the limit tells whether there are more. Sorted ranges are cut after
+    // sorting.
+    let wanted = limit
+        .filter(|_| is_in_order(request))
+        .map_or(usize::MAX, |limit| limit.saturating_add(1));
+    let mut kept_bytes = 0;
+    let mut unsorted_bytes = 0;
     for next in keys.scan(&request.range) {
         if found.cost >= cost_max {
             return Ok(None);
@@ -159,14 +199,20 @@ fn find(
         }
         // Otherwise the key would keep the memory of its value.
         let kv = if request.keys_only && request.target != SortTarget::Value {
-            KeyValue { key: Bytes::copy_from_slice(&kv.key), value: Bytes::new(), ..kv }
+            KeyValue {
+                key: Bytes::copy_from_slice(&kv.key),
+                value: Bytes::new(),
+                ..kv
+            }
         } else {
             kv
         };
         let is_last = found.kvs.len() + 1 == wanted;
         if is_last {
             let behind = keys.count(&request.range.rest_from(after(&kv.key)), cost_max)?;
-            let Some(keys_behind) = behind else { return Ok(None) };
+            let Some(keys_behind) = behind else {
+                return Ok(None);
+            };
             found.keys_behind = keys_behind;
         }
         kept_bytes += memory_of(&kv);
@@ -203,28 +249,33 @@ pub(crate) fn after(key: &[u8]) -> Bytes {
     next.freeze()
 }
 
-/// Whether the first keys of a range are also the first of the response. A limit without an order is applied before
-/// sorting, but after filtering.
+/// Whether the first keys of a range are also the first of the response. A limit without an order
+/// is applied before sorting, but after filtering.
 fn is_in_order(request: &RangeRequest) -> bool {
-    request.order == SortOrder::None && (request.target == SortTarget::Key || !request.has_filters())
+    request.order == SortOrder::None
+        && (request.target == SortTarget::Key || !request.has_filters())
 }
 
 fn passes_filters(request: &RangeRequest, kv: &KeyValue) -> bool {
-    let at_least = |bound: Revision, revision: Revision| bound == Revision::ZERO || revision >= bound;
-    let at_most = |bound: Revision, revision: Revision| bound == Revision::ZERO || revision <= bound;
+    let at_least =
+        |bound: Revision, revision: Revision| bound == Revision::ZERO || revision >= bound;
+    let at_most =
+        |bound: Revision, revision: Revision| bound == Revision::ZERO || revision <= bound;
     at_least(request.min_mod_revision, kv.mod_revision)
         && at_most(request.max_mod_revision, kv.mod_revision)
         && at_least(request.min_create_revision, kv.create_revision)
         && at_most(request.max_create_revision, kv.create_revision)
 }
 
-/// Sorts a response. The keys arrive in order and the sort is stable, so the order that etcd leaves open is the same
-/// every time.
+/// Sorts a response. The keys arrive in order and the sort is stable, so the order that etcd leaves
+/// open is the same every time.
 fn sort(kvs: &mut [KeyValue], request: &RangeRequest) {
     let by = match request.target {
         SortTarget::Key => |a: &KeyValue, b: &KeyValue| a.key.cmp(&b.key),
         SortTarget::Version => |a: &KeyValue, b: &KeyValue| a.version.cmp(&b.version),
-        SortTarget::Create => |a: &KeyValue, b: &KeyValue| a.create_revision.cmp(&b.create_revision),
+        SortTarget::Create => {
+            |a: &KeyValue, b: &KeyValue| a.create_revision.cmp(&b.create_revision)
+        }
         SortTarget::Mod => |a: &KeyValue, b: &KeyValue| a.mod_revision.cmp(&b.mod_revision),
         SortTarget::Value => |a: &KeyValue, b: &KeyValue| -> Ordering { a.value.cmp(&b.value) },
     };

@@ -1,7 +1,7 @@
 //! Parts of the store that a command has read, with their keys.
 //!
-//! A transaction can read or delete the same range more than a hundred times, and a scan takes time for each deleted
-//! key. So each part of the store is read only once.
+//! A transaction can read or delete the same range more than a hundred times, and a scan takes time
+//! for each deleted key. So each part of the store is read only once.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -51,10 +51,18 @@ impl ReadParts {
         }
         self.divide(&start);
         end.iter().for_each(|end| self.divide(end));
-        let inside = self.0.range(start.clone()..).map(|(first, _)| first.clone());
-        let inside: Vec<Bytes> = inside.take_while(|first| end.as_ref().is_none_or(|end| first < end)).collect();
+        let inside = self
+            .0
+            .range(start.clone()..)
+            .map(|(first, _)| first.clone());
+        let inside: Vec<Bytes> = inside
+            .take_while(|first| end.as_ref().is_none_or(|end| first < end))
+            .collect();
         inside.iter().for_each(|first| drop(self.0.remove(first)));
-        let keys = Keys { places: 0..keys.len(), all: Arc::new(keys) };
+        let keys = Keys {
+            places: 0..keys.len(),
+            all: Arc::new(keys),
+        };
         self.0.insert(start, Part { end, keys });
     }
 
@@ -65,26 +73,44 @@ impl ReadParts {
 
     /// Divides the part that contains `key`, so that another one begins there.
     fn divide(&mut self, key: &Bytes) {
-        let Some((first, part)) = self.0.range_mut::<Bytes, _>(..key).next_back() else { return };
+        let Some((first, part)) = self.0.range_mut::<Bytes, _>(..key).next_back() else {
+            return;
+        };
         if part.end.as_ref().is_some_and(|end| end <= key) {
             return;
         }
-        let rest = Part { end: part.end.replace(key.clone()), keys: part.keys.within(&KeyRange::From(key.clone())) };
-        part.keys = part.keys.within(&KeyRange::Span { start: first.clone(), end: key.clone() });
+        let rest = Part {
+            end: part.end.replace(key.clone()),
+            keys: part.keys.within(&KeyRange::From(key.clone())),
+        };
+        part.keys = part.keys.within(&KeyRange::Span {
+            start: first.clone(),
+            end: key.clone(),
+        });
         self.0.insert(key.clone(), rest);
     }
 
     /// The pieces of a range that lie in no part, in ascending order.
     pub(crate) fn unread(&self, range: &KeyRange) -> Vec<KeyRange> {
-        let unread = |piece| if let Piece::Unread(part) = piece { Some(part) } else { None };
+        let unread = |piece| {
+            if let Piece::Unread(part) = piece {
+                Some(part)
+            } else {
+                None
+            }
+        };
         self.pieces(range).into_iter().filter_map(unread).collect()
     }
 
     /// The pieces of a range, in ascending order.
     pub(crate) fn pieces(&self, range: &KeyRange) -> Vec<Piece> {
-        let (mut rest, mut pieces) = (range.clone(), Vec::new());
+        let mut rest = range.clone();
+        let mut pieces = Vec::new();
         let before = self.0.range::<Bytes, _>(..range.start()).next_back();
-        for (first, part) in before.into_iter().chain(self.0.range::<Bytes, _>(range.start()..)) {
+        for (first, part) in before
+            .into_iter()
+            .chain(self.0.range::<Bytes, _>(range.start()..))
+        {
             if part.end.as_ref().is_some_and(|end| end <= rest.start()) {
                 continue;
             }
@@ -92,7 +118,10 @@ impl ReadParts {
                 break;
             }
             if first > rest.start() {
-                pieces.push(Piece::Unread(KeyRange::Span { start: rest.start().clone(), end: first.clone() }));
+                pieces.push(Piece::Unread(KeyRange::Span {
+                    start: rest.start().clone(),
+                    end: first.clone(),
+                }));
             }
             pieces.push(Piece::Read(part.keys.within(range)));
             let Some(end) = &part.end else { return pieces };
@@ -111,7 +140,10 @@ impl Keys {
         let first = keys.partition_point(|kv| kv.key < *range.start());
         let count = keys[first..].partition_point(|kv| range.contains(&kv.key));
         let start = self.places.start + first;
-        Self { all: Arc::clone(&self.all), places: start..start + count }
+        Self {
+            all: Arc::clone(&self.all),
+            places: start..start + count,
+        }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -119,11 +151,13 @@ impl Keys {
     }
 
     pub(crate) fn candidates(self) -> impl Iterator<Item = Candidate> {
-        self.places.map(move |at| Candidate::whole(self.all[at].clone()))
+        self.places
+            .map(move |at| Candidate::whole(self.all[at].clone()))
     }
 }
 
-/// Reads an unread piece, and records its keys when it is dropped. Of a very large piece, it records only the first keys.
+/// Reads an unread piece, and records its keys when it is dropped. Of a very large piece, it
+/// records only the first keys.
 pub(crate) struct Recorder<'a> {
     piece: KeyRange,
     keys: Merge<'a>,
@@ -137,7 +171,15 @@ pub(crate) struct Recorder<'a> {
 
 impl<'a> Recorder<'a> {
     pub(crate) fn new(keys: Merge<'a>, piece: KeyRange, parts: &'a RefCell<ReadParts>) -> Self {
-        Self { piece, keys, parts, found: Vec::new(), cost: 0, copies: Copies::default(), is_complete: false }
+        Self {
+            piece,
+            keys,
+            parts,
+            found: Vec::new(),
+            cost: 0,
+            copies: Copies::default(),
+            is_complete: false,
+        }
     }
 }
 
@@ -152,11 +194,14 @@ impl Iterator for Recorder<'_> {
             self.is_complete = true;
             return None;
         };
-        Some(next.and_then(|found| found.into_owned_kv(&mut self.copies)).map(|kv| {
-            self.cost += cost(&kv);
-            self.found.push(kv.clone());
-            Candidate::whole(kv)
-        }))
+        Some(
+            next.and_then(|found| found.into_owned_kv(&mut self.copies))
+                .map(|kv| {
+                    self.cost += cost(&kv);
+                    self.found.push(kv.clone());
+                    Candidate::whole(kv)
+                }),
+        )
     }
 }
 
@@ -167,7 +212,11 @@ impl Drop for Recorder<'_> {
             Some(last) => Some(after(&last.key)),
             None => return,
         };
-        self.parts.borrow_mut().replace(self.piece.start().clone(), end, std::mem::take(&mut self.found));
+        self.parts.borrow_mut().replace(
+            self.piece.start().clone(),
+            end,
+            std::mem::take(&mut self.found),
+        );
     }
 }
 
@@ -193,12 +242,18 @@ mod tests {
     }
 
     fn kv(number: u8) -> KeyValue {
-        KeyValue { key: key(number), ..KeyValue::default() }
+        KeyValue {
+            key: key(number),
+            ..KeyValue::default()
+        }
     }
 
     fn range((start, end): (u8, Option<u8>)) -> KeyRange {
         match end {
-            Some(end) => KeyRange::Span { start: key(start), end: key(end) },
+            Some(end) => KeyRange::Span {
+                start: key(start),
+                end: key(end),
+            },
             None => KeyRange::From(key(start)),
         }
     }
@@ -214,7 +269,9 @@ mod tests {
             steps in prop::collection::vec((any_range(), any::<bool>()), 0..12),
             wanted in any_range(),
         ) {
-            let (mut parts, mut is_read, mut is_deleted) = (ReadParts::default(), [false; 32], [false; 32]);
+            let mut parts = ReadParts::default();
+            let mut is_read = [false; 32];
+            let mut is_deleted = [false; 32];
             let wanted = range(wanted);
             for (part, deletes) in steps {
                 let part = range(part);
@@ -232,7 +289,8 @@ mod tests {
                     parts.replace(piece.start().clone(), end_of(&piece), found.collect());
                 }
             }
-            let (mut found, mut unread) = (Vec::new(), Vec::new());
+            let mut found = Vec::new();
+            let mut unread = Vec::new();
             for piece in parts.pieces(&wanted) {
                 match piece {
                     Piece::Read(keys) => found.extend(keys.candidates().map(|candidate| candidate.key)),

@@ -1,8 +1,9 @@
 //! Reads on any number of threads, beside the machine and its jobs, without waiting for them.
 //!
-//! Every read sees one complete revision. Reads are local: the caller has to ensure first that the state is fresh
-//! enough. They may read from the disk. After the machine has [installed](crate::Machine::install) another state, the
-//! next read sees that one, at a revision not below the earlier ones.
+//! Every read sees one complete revision. Reads are local: the caller has to ensure first that the
+//! state is fresh enough. They may read from the disk. After the machine has
+//! [installed](crate::Machine::install) another state, the next read sees that one, at a revision
+//! not below the earlier ones.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -10,8 +11,9 @@ use std::sync::{Arc, Weak};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use model::{
-    Alarm, Change, Command, Event, Identity, KeyRange, KeyValue, LeaseId, Level, LogId, LogIndex, MemberId,
-    RangeRequest, RangeResponse, Rejection, Revision, Rights, Succession, TxnRequest, TxnResponse,
+    Alarm, Change, Command, Event, Identity, KeyRange, KeyValue, LeaseId, Level, LogId, LogIndex,
+    MemberId, RangeRequest, RangeResponse, Rejection, Revision, Rights, Succession, TxnRequest,
+    TxnResponse,
 };
 use recipes::InUse;
 
@@ -46,21 +48,31 @@ pub struct Reader {
 pub struct Sizes {
     /// Bytes on disk, and in memory waiting for a flush.
     pub total: u64,
-    /// Bytes of live keys and values, but at most `total`, which may be smaller because keys share their prefixes on disk.
+    /// Bytes of live keys and values, but at most `total`, which may be smaller because keys share
+    /// their prefixes on disk.
     pub in_use: u64,
 }
 
 impl Reader {
     pub(crate) const fn new(shared: Arc<ArcSwap<Shared>>) -> Self {
-        Self { shared, caller: None }
+        Self {
+            shared,
+            caller: None,
+        }
     }
 
-    /// Returns a reader and a token. After the token was dropped, the reader's reads of keys end with [`Fault::Abandoned`], also those
-    /// in progress.
+    /// Returns a reader and a token. After the token was dropped, the reader's reads of keys end
+    /// with [`Fault::Abandoned`], also those in progress.
     #[must_use]
     pub fn for_caller(&self) -> (Self, Arc<()>) {
         let token = Arc::new(());
-        (Self { shared: Arc::clone(&self.shared), caller: Some(Arc::downgrade(&token)) }, token)
+        (
+            Self {
+                shared: Arc::clone(&self.shared),
+                caller: Some(Arc::downgrade(&token)),
+            },
+            token,
+        )
     }
 
     /// The level of the cluster, as of the applied entries.
@@ -113,44 +125,66 @@ impl Reader {
     /// # Errors
     ///
     /// As [`Self::range`]; [`Rejection::RequestTooLarge`].
-    pub fn range_up_to(&self, request: &RangeRequest, bytes_max: usize) -> Result<RangeResponse, ReadError> {
+    pub fn range_up_to(
+        &self,
+        request: &RangeRequest,
+        bytes_max: usize,
+    ) -> Result<RangeResponse, ReadError> {
         let view = self.view();
         let at = view.resolve(request.revision)?;
-        let bounds = ReadBounds { bytes_max, ..ReadBounds::NONE };
+        let bounds = ReadBounds {
+            bytes_max,
+            ..ReadBounds::NONE
+        };
         let answer = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
         Ok(answer.expect("there is no bound").response)
     }
 
-    /// Reads a range, if that costs at most `keys_max` keys; else returns none. Each 512 bytes of a key and its
-    /// value count as another key. For callers that must not block long.
+    /// Reads a range, if that costs at most `keys_max` keys; else returns none. Each 512 bytes of a
+    /// key and its value count as another key. For callers that must not block long.
     ///
     /// # Errors
     ///
     /// As [`Self::range`].
-    pub fn range_within(&self, request: &RangeRequest, keys_max: usize) -> Result<Option<RangeResponse>, ReadError> {
+    pub fn range_within(
+        &self,
+        request: &RangeRequest,
+        keys_max: usize,
+    ) -> Result<Option<RangeResponse>, ReadError> {
         let view = self.view();
         let at = view.resolve(request.revision)?;
-        let bounds = ReadBounds { cost_max: keys_max, ..ReadBounds::NONE };
+        let bounds = ReadBounds {
+            cost_max: keys_max,
+            ..ReadBounds::NONE
+        };
         let answer = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
         Ok(answer.map(|answer| answer.response))
     }
 
-    /// Reads the first page of `range` as of `asked`, or of the latest revision if that is zero: see [`Page`].
+    /// Reads the first page of `range` as of `asked`, or of the latest revision if that is zero:
+    /// see [`Page`].
     ///
     /// # Errors
     ///
     /// As [`Self::range`].
-    pub fn page(&self, range: &KeyRange, asked: Revision, bounds: PageBounds) -> Result<Page, ReadError> {
+    pub fn page(
+        &self,
+        range: &KeyRange,
+        asked: Revision,
+        bounds: PageBounds,
+    ) -> Result<Page, ReadError> {
         page::page(&self.view(), range, asked, bounds)
     }
 
-    /// Approximate amount of data in a range, without reading it. It can lack a thousand keys and several MiB.
+    /// Approximate amount of data in a range, without reading it. It can lack a thousand keys and
+    /// several MiB.
     #[must_use]
     pub fn size_within(&self, range: &KeyRange) -> DataSize {
         self.shared.load().key_counts.read().size_within(range)
     }
 
-    /// Upper bound for the amount of data in a range, without reading it. It can be too high by a thousand keys and several MiB.
+    /// Upper bound for the amount of data in a range, without reading it. It can be too high by a
+    /// thousand keys and several MiB.
     #[must_use]
     pub fn size_around(&self, range: &KeyRange) -> DataSize {
         self.shared.load().key_counts.read().size_around(range)
@@ -162,13 +196,15 @@ impl Reader {
         self.shared.load().leases.read().size(id)
     }
 
-    /// The estimated work for the lines of locks and elections that the end of a lease examines, from 0 to 1,000 for long lines. The
-    /// call takes time in proportion to the keys of the lease.
+    /// The estimated work for the lines of locks and elections that the end of a lease examines,
+    /// from 0 to 1,000 for long lines. The call takes time in proportion to the keys of the lease.
     #[must_use]
     pub fn lines_per_mille_of_end(&self, id: LeaseId) -> i64 {
         let view = self.view();
         let keys = view.shared.leases.read().keys(id);
-        keys.map_or(0, |keys| expiry::lines_per_mille(&WriteBatch::new(&view, &view.shared.leases), id, &keys))
+        keys.map_or(0, |keys| {
+            expiry::lines_per_mille(&WriteBatch::new(&view, &view.shared.leases), id, &keys)
+        })
     }
 
     /// Answers a read-only transaction at one revision.
@@ -179,20 +215,29 @@ impl Reader {
     ///
     /// # Panics
     ///
-    /// When the transaction is not [read-only](TxnRequest::is_read_only): the caller has to check that.
+    /// When the transaction is not [read-only](TxnRequest::is_read_only): the caller has to check
+    /// that.
     pub fn read_txn(&self, request: &TxnRequest) -> Result<TxnResponse, ReadError> {
-        assert!(request.is_read_only(), "a transaction that writes goes through the log");
+        assert!(
+            request.is_read_only(),
+            "a transaction that writes goes through the log"
+        );
         let view = self.view();
         txn::execute(&mut WriteBatch::new(&view, &view.shared.leases), request)
     }
 
-    /// Answers the ranges of a given revision in a transaction that has written: the machine leaves them out. An answer
-    /// that would be too large, or whose revision was compacted meanwhile, has no keys and shows that there are more.
+    /// Answers the ranges of a given revision in a transaction that has written: the machine leaves
+    /// them out. An answer that would be too large, or whose revision was compacted meanwhile, has
+    /// no keys and shows that there are more.
     ///
     /// # Errors
     ///
     /// A fault.
-    pub fn answer_past(&self, request: &TxnRequest, response: &mut TxnResponse) -> Result<(), Fault> {
+    pub fn answer_past(
+        &self,
+        request: &TxnRequest,
+        response: &mut TxnResponse,
+    ) -> Result<(), Fault> {
         txn::answer_past(&self.view(), request, response)
     }
 
@@ -213,12 +258,15 @@ impl Reader {
     ///
     /// [`ReadError::Fault`].
     pub fn lease_of(&self, key: &[u8]) -> Result<LeaseId, ReadError> {
-        Ok(self.get_at(key, Revision::ZERO)?.map_or(LeaseId::NONE, |kv| kv.lease))
+        Ok(self
+            .get_at(key, Revision::ZERO)?
+            .map_or(LeaseId::NONE, |kv| kv.lease))
     }
 
-    /// Changes from revision `from` on, ascending and each complete: at least one if there is any, and no more than fit
-    /// in `bytes_max` bytes of keys and values. Empty when `from` is after the newest revision. Previous versions are
-    /// included only while the change is still in memory, and never if they were compacted.
+    /// Changes from revision `from` on, ascending and each complete: at least one if there is any,
+    /// and no more than fit in `bytes_max` bytes of keys and values. Empty when `from` is after the
+    /// newest revision. Previous versions are included only while the change is still in memory,
+    /// and never if they were compacted.
     ///
     /// # Errors
     ///
@@ -236,7 +284,9 @@ impl Reader {
         for change in history::changes(&view, from) {
             let mut change = change?;
             if change.revision <= view.compact_revision {
-                Arc::make_mut(&mut change.events).iter_mut().for_each(|event| event.previous = None);
+                Arc::make_mut(&mut change.events)
+                    .iter_mut()
+                    .for_each(|event| event.previous = None);
             }
             bytes += change.events.iter().map(size_of_event).sum::<usize>();
             if bytes > bytes_max && !changes.is_empty() {
@@ -247,8 +297,9 @@ impl Reader {
         Ok(changes)
     }
 
-    /// A checksum of all keys with their history as of `revision`, or of the latest revision if that is zero. It reads
-    /// everything: about a second for a million versions, during which old tables stay on the disk.
+    /// A checksum of all keys with their history as of `revision`, or of the latest revision if
+    /// that is zero. It reads everything: about a second for a million versions, during which old
+    /// tables stay on the disk.
     ///
     /// # Errors
     ///
@@ -257,8 +308,8 @@ impl Reader {
         hash::hash_kv(&self.view(), revision)
     }
 
-    /// A checksum of the whole state, including leases, facts and quotas. Members can compare it if they have applied
-    /// the same entries and are applying none.
+    /// A checksum of the whole state, including leases, facts and quotas. Members can compare it if
+    /// they have applied the same entries and are applying none.
     ///
     /// # Errors
     ///
@@ -285,8 +336,9 @@ impl Reader {
         self.shared.load().leases.read().info(id)
     }
 
-    /// The index of the entry that granted a lease, if the lease exists. It distinguishes leases that have the same id one after the
-    /// other. It is 0 if this member has loaded the lease from its store or from a snapshot.
+    /// The index of the entry that granted a lease, if the lease exists. It distinguishes leases
+    /// that have the same id one after the other. It is 0 if this member has loaded the lease from
+    /// its store or from a snapshot.
     #[must_use]
     pub fn lease_granted_at(&self, id: LeaseId) -> Option<LogIndex> {
         self.shared.load().leases.read().granted_at(id)
@@ -298,39 +350,62 @@ impl Reader {
         self.shared.load().leases.read().ttl(id)
     }
 
-    /// Calls `look` with the keys attached to a lease, if it exists. The machine cannot change leases meanwhile, so
-    /// `look` has to be short.
-    pub fn look_at_lease_keys<T>(&self, id: LeaseId, look: impl FnOnce(&BTreeSet<Bytes>) -> T) -> Option<T> {
+    /// Calls `look` with the keys attached to a lease, if it exists. The machine cannot change
+    /// leases meanwhile, so `look` has to be short.
+    pub fn look_at_lease_keys<T>(
+        &self,
+        id: LeaseId,
+        look: impl FnOnce(&BTreeSet<Bytes>) -> T,
+    ) -> Option<T> {
         self.shared.load().leases.read().look_at_keys(id, look)
     }
 
-    /// Checks the rights to a command, as the machine does before it executes the command. Recipes always pass.
+    /// Checks the rights to a command, as the machine does before it executes the command. Recipes
+    /// always pass.
     ///
     /// # Errors
     ///
     /// The refusal that the machine would give in this state.
     pub fn permit(&self, identity: &Identity, command: &Command) -> Result<(), Rejection> {
-        permission::permit(&self.auth(), &self.shared.load().leases, identity, command, &Budget::limited(0))
+        permission::permit(
+            &self.auth(),
+            &self.shared.load().leases,
+            identity,
+            command,
+            &Budget::limited(0),
+        )
     }
 
-    /// Checks that a client may renew a lease: its owner if it has the rights to the keys that it has attached, and every
-    /// other client that may end the lease. A missing lease is not refused here.
+    /// Checks that a client may renew a lease: its owner if it has the rights to the keys that it
+    /// has attached, and every other client that may end the lease. A missing lease is not refused
+    /// here.
     ///
     /// # Errors
     ///
     /// [`Rejection::PermissionDenied`].
-    pub fn permit_renewal(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
-        self.shared.load().leases.read().permit(id, identity, rights, &Budget::unlimited())
+    pub fn permit_renewal(
+        &self,
+        id: LeaseId,
+        identity: &Identity,
+        rights: &Rights,
+    ) -> Result<(), Rejection> {
+        self.shared
+            .load()
+            .leases
+            .read()
+            .permit(id, identity, rights, &Budget::unlimited())
     }
 
-    /// Whether another client owns a lease and chose its id. `identity` may mean an ended lease with this id, so it can
-    /// neither renew nor use this one, whatever its rights. No lease is foreign to the cluster, or without authentication.
+    /// Whether another client owns a lease and chose its id. `identity` may mean an ended lease
+    /// with this id, so it can neither renew nor use this one, whatever its rights. No lease is
+    /// foreign to the cluster, or without authentication.
     #[must_use]
     pub fn is_foreign(&self, id: LeaseId, identity: &Identity) -> bool {
         self.shared.load().leases.read().is_foreign(id, identity)
     }
 
-    /// Whether a lease belongs to another client, and does not count towards the limit of `identity`.
+    /// Whether a lease belongs to another client, and does not count towards the limit of
+    /// `identity`.
     #[must_use]
     pub fn needs_charge(&self, id: LeaseId, identity: &Identity) -> bool {
         self.shared.load().leases.read().needs_charge(id, identity)
@@ -342,7 +417,8 @@ impl Reader {
         self.shared.load().leases.read().has_key(id, key)
     }
 
-    /// Time since which the contender created at `first` is the first of the line of `prefix`, in milliseconds since
+    /// Time since which the contender created at `first` is the first of the line of `prefix`, in
+    /// milliseconds since
     /// 1970. Only members that have been running since then have it.
     #[must_use]
     pub fn first_since(&self, prefix: &[u8], first: Revision) -> Option<u64> {
@@ -384,7 +460,13 @@ impl Reader {
     /// All namespaces with quotas, by name.
     #[must_use]
     pub fn tenants(&self) -> Vec<(Bytes, Tenant)> {
-        self.shared.load().tenants.read().all().map(|(name, tenant)| (name.clone(), *tenant)).collect()
+        self.shared
+            .load()
+            .tenants
+            .read()
+            .all()
+            .map(|(name, tenant)| (name.clone(), *tenant))
+            .collect()
     }
 
     /// The present facts.
@@ -445,14 +527,15 @@ impl Reader {
         self.shared.load().live_bytes()
     }
 
-    /// Bytes of superseded keys and values that no compaction has dropped, as this member has counted them. A quota
-    /// limits them too.
+    /// Bytes of superseded keys and values that no compaction has dropped, as this member has
+    /// counted them. A quota limits them too.
     #[must_use]
     pub fn history_bytes(&self) -> u64 {
         self.shared.load().history_bytes()
     }
 
-    /// Rewrites the store to its minimum size. Takes as long as rewriting everything; reads and writes continue.
+    /// Rewrites the store to its minimum size. Takes as long as rewriting everything; reads and
+    /// writes continue.
     ///
     /// # Errors
     ///
@@ -461,20 +544,23 @@ impl Reader {
         self.shared.load_full().merge(|storage| storage.compact())
     }
 
-    /// Approximate [weight](DataSize::weight) of the garbage in the store: deleted keys and values that scans still have to pass.
+    /// Approximate [weight](DataSize::weight) of the garbage in the store: deleted keys and values
+    /// that scans still have to pass.
     #[must_use]
     pub fn garbage(&self) -> i64 {
         self.shared.load().garbage.read().total()
     }
 
-    /// As [`Self::garbage`], for a range. It includes the wide deletes that no flush has written yet.
+    /// As [`Self::garbage`], for a range. It includes the wide deletes that no flush has written
+    /// yet.
     #[must_use]
     pub fn garbage_within(&self, range: &KeyRange) -> i64 {
         self.shared.load().garbage_within(range)
     }
 
-    /// Whether a scan of `range` as of `revision`, or of the latest one if that is zero, passes little besides the keys that it finds:
-    /// little garbage, and no history in the store. Only then does a limit bound its duration.
+    /// Whether a scan of `range` as of `revision`, or of the latest one if that is zero, passes
+    /// little besides the keys that it finds: little garbage, and no history in the store. Only
+    /// then does a limit bound its duration.
     #[must_use]
     pub fn skips_little(&self, range: &KeyRange, revision: Revision) -> bool {
         let shared = self.shared.load();
@@ -482,19 +568,28 @@ impl Reader {
         !needs_history && shared.garbage_within(range) < LITTLE_GARBAGE
     }
 
-    /// Removes the garbage from the store. Takes as long as rewriting all live keys; reads and writes continue.
+    /// Removes the garbage from the store. Takes as long as rewriting all live keys; reads and
+    /// writes continue.
     ///
     /// # Errors
     ///
     /// A fault.
     pub fn remove_garbage(&self) -> Result<(), Fault> {
-        self.shared.load_full().merge(|storage| storage.compact_first())
+        self.shared
+            .load_full()
+            .merge(|storage| storage.compact_first())
     }
 
     /// Bytes in memory that wait for a flush.
     #[must_use]
     pub fn unflushed_bytes(&self) -> usize {
-        self.shared.load().layers.load().memtables().map(|memtable| memtable.bytes()).sum()
+        self.shared
+            .load()
+            .layers
+            .load()
+            .memtables()
+            .map(|memtable| memtable.bytes())
+            .sum()
     }
 
     /// Whether a memtable is being flushed, or waits for its flush.
@@ -508,13 +603,19 @@ impl Reader {
     pub fn size(&self) -> Sizes {
         let shared = self.shared.load();
         let total = shared.storage.disk_bytes() + self.unflushed_bytes() as u64;
-        Sizes { total, in_use: shared.live_bytes().min(total) }
+        Sizes {
+            total,
+            in_use: shared.live_bytes().min(total),
+        }
     }
 
     fn view(&self) -> ReadView {
         let mut view = ReadView::open(&self.shared.load());
         if let Some(caller) = &self.caller {
-            view.store = Arc::new(CallerView { store: view.store, caller: Weak::clone(caller) });
+            view.store = Arc::new(CallerView {
+                store: view.store,
+                caller: Weak::clone(caller),
+            });
         }
         view
     }
@@ -522,7 +623,9 @@ impl Reader {
 
 impl std::fmt::Debug for Reader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Reader").field("revision", &self.revision()).finish_non_exhaustive()
+        f.debug_struct("Reader")
+            .field("revision", &self.revision())
+            .finish_non_exhaustive()
     }
 }
 

@@ -1,4 +1,5 @@
-//! The keys of a range at a revision: the layers are merged, so each key comes once, in ascending order.
+//! The keys of a range at a revision: the layers are merged, so each key comes once, in ascending
+//! order.
 
 use std::cmp::Ordering;
 
@@ -12,8 +13,8 @@ use crate::memtable::{EventRef, Memtable, Run, VersionKey};
 use crate::stored::{Candidate, Version};
 use crate::{Fault, format, stored};
 
-/// Number of versions that are skipped one by one before seeking, so that a key with many versions does not slow down
-/// its neighbours.
+/// Number of versions that are skipped one by one before seeking, so that a key with many versions
+/// does not slow down its neighbours.
 const STEPS_MAX: usize = 8;
 
 /// A live key of the range.
@@ -25,7 +26,11 @@ pub(crate) struct Found {
 impl Found {
     /// The same key for another merge, where only a newer version replaces it.
     pub(crate) fn into_candidate(self) -> Candidate {
-        Candidate { key: self.key, revision: Revision::ZERO, version: Some(self.version) }
+        Candidate {
+            key: self.key,
+            revision: Revision::ZERO,
+            version: Some(self.version),
+        }
     }
 
     pub(super) fn is_of(&self, key: &Bytes) -> bool {
@@ -65,7 +70,11 @@ pub(crate) fn lanes<'a>(view: &'a ReadView, range: &KeyRange, at: Revision) -> V
     let mut lanes = Vec::new();
     for memtable in view.layers.memtables() {
         lanes.push(Box::new(MemtableScan::new(memtable, range, at)) as Lane<'a>);
-        lanes.extend(memtable.runs(at).map(|run| Box::new(scan_run(run, range.clone())) as Lane<'a>));
+        lanes.extend(
+            memtable
+                .runs(at)
+                .map(|run| Box::new(scan_run(run, range.clone())) as Lane<'a>),
+        );
     }
     if view.needs_history(at) {
         lanes.push(Box::new(stored::newest_until(&*view.store, range, at)));
@@ -76,8 +85,8 @@ pub(crate) fn lanes<'a>(view: &'a ReadView, range: &KeyRange, at: Revision) -> V
     lanes
 }
 
-/// Merged lanes. Of equal keys the newest version counts, and of equal versions the first lane's; deleted ones are
-/// omitted.
+/// Merged lanes. Of equal keys the newest version counts, and of equal versions the first lane's;
+/// deleted ones are omitted.
 pub(crate) struct Merge<'a> {
     lanes: Vec<(Option<Candidate>, Lane<'a>)>,
 }
@@ -89,11 +98,14 @@ impl<'a> Merge<'a> {
     }
 
     pub(crate) fn new(lanes: Vec<Lane<'a>>) -> Self {
-        Self { lanes: lanes.into_iter().map(|lane| (None, lane)).collect() }
+        Self {
+            lanes: lanes.into_iter().map(|lane| (None, lane)).collect(),
+        }
     }
 
-    /// Reads the next candidate of each lane whose last one was taken, and removes lanes that have ended. This is done as
-    /// late as possible, because many deleted keys can follow the last one that a reader needs.
+    /// Reads the next candidate of each lane whose last one was taken, and removes lanes that have
+    /// ended. This is done as late as possible, because many deleted keys can follow the last one
+    /// that a reader needs.
     fn refill(&mut self) -> Result<(), Fault> {
         let mut at = 0;
         while let Some((head, lane)) = self.lanes.get_mut(at) {
@@ -115,7 +127,9 @@ impl<'a> Merge<'a> {
         let mut best = &mut first.0;
         let mut is_repeated = false;
         for (other, _) in rest {
-            let (Some(candidate), Some(known)) = (&*other, &*best) else { continue };
+            let (Some(candidate), Some(known)) = (&*other, &*best) else {
+                continue;
+            };
             match candidate.key.cmp(&known.key) {
                 Ordering::Less => (best, is_repeated) = (other, false),
                 Ordering::Equal => {
@@ -165,8 +179,15 @@ struct MemtableScan<'a> {
 impl<'a> MemtableScan<'a> {
     fn new(memtable: &'a Memtable, range: &KeyRange, at: Revision) -> Self {
         let first = VersionKey::before(range.start().clone());
-        let next = memtable.versions(at).lower_bound(std::ops::Bound::Included(&first));
-        Self { memtable, range: range.clone(), at, next }
+        let next = memtable
+            .versions(at)
+            .lower_bound(std::ops::Bound::Included(&first));
+        Self {
+            memtable,
+            range: range.clone(),
+            at,
+            next,
+        }
     }
 
     /// The first entry at or after `target`, which is after `entry`.
@@ -182,7 +203,9 @@ impl<'a> MemtableScan<'a> {
                 reached => return reached,
             }
         }
-        self.memtable.versions(self.at).lower_bound(std::ops::Bound::Included(target))
+        self.memtable
+            .versions(self.at)
+            .lower_bound(std::ops::Bound::Included(target))
     }
 }
 
@@ -209,5 +232,7 @@ impl Iterator for MemtableScan<'_> {
 /// The lane of a run.
 fn scan_run(run: &Run, range: KeyRange) -> impl Iterator<Item = Result<Candidate, Fault>> {
     let events = run.from(range.start());
-    events.take_while(move |event| range.contains(&event.kv.key)).map(|event| Ok(Candidate::recent(event)))
+    events
+        .take_while(move |event| range.contains(&event.kv.key))
+        .map(|event| Ok(Candidate::recent(event)))
 }

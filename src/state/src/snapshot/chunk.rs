@@ -1,4 +1,5 @@
-//! A store in chunks for the transfer to another member, with checksums that reveal lost or altered data.
+//! A store in chunks for the transfer to another member, with checksums that reveal lost or altered
+//! data.
 //!
 //! ```text
 //! chunk   = checksum:u32 part of the stream
@@ -7,9 +8,10 @@
 //! end     = 0:u16 records:u64
 //! ```
 //!
-//! Records may cross the boundaries of chunks, so no chunk exceeds the requested size. The checksum is the CRC-32C of
-//! the whole stream up to the end of the chunk, so it also reveals missing, repeated and reordered chunks. The level in
-//! the head of the store (`format.rs`) covers this form too. Integers are big-endian.
+//! Records may cross the boundaries of chunks, so no chunk exceeds the requested size. The checksum
+//! is the CRC-32C of the whole stream up to the end of the chunk, so it also reveals missing,
+//! repeated and reordered chunks. The level in the head of the store (`format.rs`) covers this form
+//! too. Integers are big-endian.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -48,10 +50,16 @@ impl Encoder {
     /// Encodes the rest of a stream. The first record to append is the one after `position`.
     pub(crate) fn after(position: &StreamPosition) -> Self {
         let arrived = usize::try_from(position.part_bytes).unwrap_or(usize::MAX);
-        Self { checksum: position.checksum, records: position.records, arrived, stream: BytesMut::new() }
+        Self {
+            checksum: position.checksum,
+            records: position.records,
+            arrived,
+            stream: BytesMut::new(),
+        }
     }
 
-    /// Omits the bytes that have arrived. If a position claims more than was sent, the checksums will not match.
+    /// Omits the bytes that have arrived. If a position claims more than was sent, the checksums
+    /// will not match.
     fn skip(&mut self) {
         let gone = self.arrived.min(self.stream.len());
         self.stream.advance(gone);
@@ -60,7 +68,9 @@ impl Encoder {
 
     /// Appends a record.
     pub(crate) fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), Fault> {
-        let (Ok(key_length @ 1..), Ok(value_length)) = (u16::try_from(key.len()), u32::try_from(value.len())) else {
+        let (Ok(key_length @ 1..), Ok(value_length)) =
+            (u16::try_from(key.len()), u32::try_from(value.len()))
+        else {
             return Err(Fault::Damaged("a record of an impossible length"));
         };
         self.stream.put_u16(key_length);
@@ -86,7 +96,10 @@ impl Encoder {
 
     /// Returns the next chunk of at most `bytes_max` bytes; none if nothing is left.
     pub(crate) fn cut(&mut self, bytes_max: usize) -> Option<Bytes> {
-        let length = self.stream.len().min(bytes_max.saturating_sub(CHECKSUM_BYTES).max(1));
+        let length = self
+            .stream
+            .len()
+            .min(bytes_max.saturating_sub(CHECKSUM_BYTES).max(1));
         if self.stream.is_empty() {
             return None;
         }
@@ -113,7 +126,9 @@ pub(crate) struct Decoder {
 impl Decoder {
     /// Adds the next chunk. Take all complete records before the next call.
     pub(crate) fn feed(&mut self, chunk: &[u8]) -> Result<(), Fault> {
-        let Some((mut checksum, part)) = chunk.split_at_checked(CHECKSUM_BYTES).filter(|(_, part)| !part.is_empty())
+        let Some((mut checksum, part)) = chunk
+            .split_at_checked(CHECKSUM_BYTES)
+            .filter(|(_, part)| !part.is_empty())
         else {
             return Err(Fault::MalformedChunk("it is too short"));
         };
@@ -122,7 +137,9 @@ impl Decoder {
         }
         let expected = crc32c::crc32c_append(self.checksum, part);
         if checksum.get_u32() != expected {
-            return Err(Fault::MalformedChunk("it is damaged, or one before it is missing"));
+            return Err(Fault::MalformedChunk(
+                "it is damaged, or one before it is missing",
+            ));
         }
         self.checksum = expected;
         self.stream.extend_from_slice(part);
@@ -131,15 +148,21 @@ impl Decoder {
 
     /// Returns the next record, if it is complete.
     pub(crate) fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, Fault> {
-        let Some(mut head) = self.stream.get(..RECORD_HEAD_BYTES) else { return Ok(None) };
-        let (key_length, value_length) = (usize::from(head.get_u16()), head.get_u32() as usize);
+        let Some(mut head) = self.stream.get(..RECORD_HEAD_BYTES) else {
+            return Ok(None);
+        };
+        let key_length = usize::from(head.get_u16());
+        let value_length = head.get_u32() as usize;
         if key_length == 0 {
             return self.end().map(|()| None);
         }
         if self.stream.len() - RECORD_HEAD_BYTES < key_length.saturating_add(value_length) {
             return Ok(None);
         }
-        let mut record = self.stream.split_to(RECORD_HEAD_BYTES + key_length + value_length).freeze();
+        let mut record = self
+            .stream
+            .split_to(RECORD_HEAD_BYTES + key_length + value_length)
+            .freeze();
         record.advance(RECORD_HEAD_BYTES);
         let key = record.split_to(key_length);
         if key <= self.last {
@@ -151,7 +174,9 @@ impl Decoder {
     }
 
     fn end(&mut self) -> Result<(), Fault> {
-        let Some(mut end) = self.stream.get(2..END_BYTES) else { return Ok(()) };
+        let Some(mut end) = self.stream.get(2..END_BYTES) else {
+            return Ok(());
+        };
         if end.get_u64() != self.records {
             return Err(Fault::MalformedChunk("records are missing before it"));
         }
@@ -165,14 +190,30 @@ impl Decoder {
 
     /// The position of the stream, once all complete records were taken.
     pub(crate) fn position(&self) -> StreamPosition {
-        let part_bytes = if self.is_ended { END_BYTES } else { self.stream.len() } as u64;
-        StreamPosition { last_key: self.last.clone(), records: self.records, checksum: self.checksum, part_bytes }
+        let part_bytes = if self.is_ended {
+            END_BYTES
+        } else {
+            self.stream.len()
+        } as u64;
+        StreamPosition {
+            last_key: self.last.clone(),
+            records: self.records,
+            checksum: self.checksum,
+            part_bytes,
+        }
     }
 
     /// Refuses an incomplete stream.
     pub(crate) fn finish(&self) -> Result<(), Fault> {
-        if self.is_ended { Ok(()) } else { Err(Fault::MalformedChunk("the last one is missing")) }
+        if self.is_ended {
+            Ok(())
+        } else {
+            Err(Fault::MalformedChunk("the last one is missing"))
+        }
     }
 }
 
-const _: () = assert!(STORED_KEY_BYTES_MAX == u16::MAX as usize, "the length of a key says exactly what can be stored");
+const _: () = assert!(
+    STORED_KEY_BYTES_MAX == u16::MAX as usize,
+    "the length of a key says exactly what can be stored"
+);

@@ -1,5 +1,5 @@
-//! Import of another member's state: chunks become a new store beside the current one, which is unchanged until the
-//! machine [installs](crate::Machine::install) the new one.
+//! Import of another member's state: chunks become a new store beside the current one, which is
+//! unchanged until the machine [installs](crate::Machine::install) the new one.
 
 use std::sync::Arc;
 
@@ -13,22 +13,23 @@ use crate::snapshot::resident::{Resident, ResidentLoader};
 use crate::storage::place::{StagedStore, StorePlace};
 use crate::storage::{Edit, Storage};
 
-/// Size of records in memory at which they are written: that of a flush, so that tables have the same size.
+/// Size of records in memory at which they are written: that of a flush, so that tables have the
+/// same size.
 const GROUP_BYTES: usize = 32 * 1024 * 1024;
 
 /// Memory of a record besides its key and value.
 const RECORD_BYTES: usize = size_of::<Edit>();
 
-/// Amount by which the revision is raised after a restore, so that revisions that clients saw after the backup do not
-/// return with other changes.
+/// Amount by which the revision is raised after a restore, so that revisions that clients saw after
+/// the backup do not return with other changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionBump(
     /// The amount. Earlier revisions count as compacted, so watches that start there get an error.
     pub u64,
 );
 
-/// An import in progress. It holds a bounded part of the state in memory, and the leases. Dropping it deletes its
-/// store.
+/// An import in progress. It holds a bounded part of the state in memory, and the leases. Dropping
+/// it deletes its store.
 pub struct Import {
     staging: Box<dyn StagedStore>,
     decoder: Decoder,
@@ -60,17 +61,23 @@ impl Import {
         })
     }
 
-    /// The same import with `membership` instead of the received one, for another cluster. Call it before the first
-    /// chunk.
+    /// The same import with `membership` instead of the received one, for another cluster. Call it
+    /// before the first chunk.
     #[must_use]
     pub fn with_membership(self, membership: Bytes) -> Self {
-        Self { membership: Some(membership), ..self }
+        Self {
+            membership: Some(membership),
+            ..self
+        }
     }
 
     /// The same import, with groups that a test can fill.
     #[cfg(test)]
     pub(crate) fn in_groups_of(self, group_bytes_max: usize) -> Self {
-        Self { group_bytes_max, ..self }
+        Self {
+            group_bytes_max,
+            ..self
+        }
     }
 
     /// Adds the next chunk. Some calls wait until tens of megabytes are written to the disk.
@@ -78,8 +85,8 @@ impl Import {
     /// # Errors
     ///
     /// [`Fault::MalformedChunk`], [`Fault::UnsupportedLevel`], [`Fault::ForeignData`], [`Fault::Damaged`]: the received
-    /// data cannot be used. [`Fault::Storage`]: it cannot be written. In each case the import has failed; the current
-    /// state is unchanged.
+    /// data cannot be used. [`Fault::Storage`]: it cannot be written. In each case the import has
+    /// failed; the current state is unchanged.
     pub fn write(&mut self, chunk: Bytes) -> Result<(), Fault> {
         if self.is_refused {
             return Err(Fault::MalformedChunk("it comes after one that was refused"));
@@ -133,7 +140,10 @@ impl Import {
         }
         self.decoder.finish()?;
         self.ingest()?;
-        Ok(Imported { staging: self.staging, resident: self.loader.finish()? })
+        Ok(Imported {
+            staging: self.staging,
+            resident: self.loader.finish()?,
+        })
     }
 }
 
@@ -148,22 +158,38 @@ impl RevisionBump {
     /// [`Fault`].
     pub fn apply(self, place: &dyn StorePlace) -> Result<(), Fault> {
         let storage = place.open()?;
-        let head = storage.view().get(&format::HEAD_KEY)?.ok_or(Fault::Damaged("no head"))?;
-        storage.ingest(&mut std::iter::once((format::HEAD_KEY, Some(self.of(&head)?))))
+        let head = storage
+            .view()
+            .get(&format::HEAD_KEY)?
+            .ok_or(Fault::Damaged("no head"))?;
+        storage.ingest(&mut std::iter::once((
+            format::HEAD_KEY,
+            Some(self.of(&head)?),
+        )))
     }
 
     /// The head record with the raised revision.
     fn of(self, head: &[u8]) -> Result<Bytes, Fault> {
         let head = Head::decode(head)?;
-        let forward = i64::try_from(self.0).ok().and_then(|by| head.revision.get().checked_add(by));
-        let revision = Revision::new(forward.ok_or(Fault::Damaged("a revision beyond all that there are"))?);
-        Ok(Head { revision, compact_revision: revision, ..head }.encode())
+        let forward = i64::try_from(self.0)
+            .ok()
+            .and_then(|by| head.revision.get().checked_add(by));
+        let revision =
+            Revision::new(forward.ok_or(Fault::Damaged("a revision beyond all that there are"))?);
+        Ok(Head {
+            revision,
+            compact_revision: revision,
+            ..head
+        }
+        .encode())
     }
 }
 
 impl std::fmt::Debug for Import {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Import").field("decoder", &self.decoder).finish_non_exhaustive()
+        f.debug_struct("Import")
+            .field("decoder", &self.decoder)
+            .finish_non_exhaustive()
     }
 }
 
@@ -194,6 +220,8 @@ impl Imported {
 
 impl std::fmt::Debug for Imported {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Imported").field("head", &self.resident.head).finish_non_exhaustive()
+        f.debug_struct("Imported")
+            .field("head", &self.resident.head)
+            .finish_non_exhaustive()
     }
 }

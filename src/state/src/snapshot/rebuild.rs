@@ -1,12 +1,16 @@
-//! A state built from the data of another store: its users and roles, its leases, and its events by revision.
+//! A state built from the data of another store: its users and roles, its leases, and its events by
+//! revision.
 //!
-//! The result has the form that members send each other, for [`crate::Import`]. It has one applied entry, which stands
-//! for the whole past. Everything is held in memory.
+//! The result has the form that members send each other, for [`crate::Import`]. It has one applied
+//! entry, which stands for the whole past. Everything is held in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use model::{AUTH_NAME_BYTES_MAX, Event, EventKind, KeyValue, LeaseId, Level, LogId, Permission, Revision, Rights};
+use model::{
+    AUTH_NAME_BYTES_MAX, Event, EventKind, KeyValue, LeaseId, Level, LogId, Permission, Revision,
+    Rights,
+};
 
 use crate::facts::auth::{Role, User};
 use crate::facts::auth_record::{self, ROLES, STORE, USERS};
@@ -41,16 +45,27 @@ impl Rebuild {
         }
     }
 
-    /// Adds a lease. All leases come before the events. `remaining` is its last saved remaining life, or 0.
+    /// Adds a lease. All leases come before the events. `remaining` is its last saved remaining
+    /// life, or 0.
     pub fn lease(&mut self, id: LeaseId, ttl: i64, remaining: i64) {
-        let record = LeaseRecord { ttl, remaining, key: b"", owner: "", charged_to: "", is_chosen: false };
+        let record = LeaseRecord {
+            ttl,
+            remaining,
+            key: b"",
+            owner: "",
+            charged_to: "",
+            is_chosen: false,
+        };
         self.records.insert(format::lease_key(id), record.encode());
         self.leases.insert(id);
     }
 
     /// Sets whether authentication is enabled, and the revision of the auth store.
     pub fn auth(&mut self, is_enabled: bool, revision: u64) {
-        self.records.insert(format::fact_key(STORE), auth_record::store_record(is_enabled, revision));
+        self.records.insert(
+            format::fact_key(STORE),
+            auth_record::store_record(is_enabled, revision),
+        );
     }
 
     /// Adds a role.
@@ -58,11 +73,22 @@ impl Rebuild {
     /// # Errors
     ///
     /// [`Fault::Damaged`]: its name is invalid.
-    pub fn role(&mut self, name: &str, permissions: impl IntoIterator<Item = Permission>) -> Result<(), Fault> {
+    pub fn role(
+        &mut self,
+        name: &str,
+        permissions: impl IntoIterator<Item = Permission>,
+    ) -> Result<(), Fault> {
         let permissions = permissions.into_iter();
-        let granted =
-            permissions.map(|Permission { access, range }| ((range.start().clone(), range.range_end()), access));
-        self.fact(ROLES, name, auth_record::role_record(&Role { permissions: granted.collect() }))
+        let granted = permissions.map(|Permission { access, range }| {
+            ((range.start().clone(), range.range_end()), access)
+        });
+        self.fact(
+            ROLES,
+            name,
+            auth_record::role_record(&Role {
+                permissions: granted.collect(),
+            }),
+        )
     }
 
     /// Adds a user with its roles, and with the hash of its password if it has one.
@@ -70,8 +96,19 @@ impl Rebuild {
     /// # Errors
     ///
     /// [`Fault::Damaged`]: the name is invalid.
-    pub fn user(&mut self, name: &str, password: Option<Bytes>, roles: BTreeSet<String>) -> Result<(), Fault> {
-        let user = User { password, roles, rights: Rights::default(), added: 0, since: 0 };
+    pub fn user(
+        &mut self,
+        name: &str,
+        password: Option<Bytes>,
+        roles: BTreeSet<String>,
+    ) -> Result<(), Fault> {
+        let user = User {
+            password,
+            roles,
+            rights: Rights::default(),
+            added: 0,
+            since: 0,
+        };
         self.fact(USERS, name, auth_record::user_record(&user))
     }
 
@@ -79,12 +116,15 @@ impl Rebuild {
         if name.is_empty() || name.len() > AUTH_NAME_BYTES_MAX {
             return Err(Fault::Damaged("the name of a user or a role"));
         }
-        self.records.insert(format::fact_key(&auth_record::name_under(prefix, name)), record);
+        self.records.insert(
+            format::fact_key(&auth_record::name_under(prefix, name)),
+            record,
+        );
         Ok(())
     }
 
-    /// Adds an event, number `sub` of its revision. Events come in order. Before the compact revision there are only
-    /// the puts of versions that lived at it.
+    /// Adds an event, number `sub` of its revision. Events come in order. Before the compact
+    /// revision there are only the puts of versions that lived at it.
     ///
     /// # Errors
     ///
@@ -100,10 +140,14 @@ impl Rebuild {
         let key = &event.kv.key;
         let before = self.newest.remove(key);
         if let Some(before) = before.filter(|before| before.mod_revision < revision) {
-            self.records.insert(format::history_key(key, revision), format::version_record(&before));
+            self.records.insert(
+                format::history_key(key, revision),
+                format::version_record(&before),
+            );
         }
         if revision >= self.compact_revision {
-            self.records.insert(format::log_key(position), format::event_record(&event));
+            self.records
+                .insert(format::log_key(position), format::event_record(&event));
         }
         match event.kind {
             EventKind::Put => _ = self.newest.insert(key.clone(), event.kv),
@@ -124,23 +168,49 @@ impl Rebuild {
         self.newest.len()
     }
 
-    /// Completes the state and returns it in chunks of at most `bytes_max` bytes, with `applied` as the last entry.
-    pub fn chunks(self, applied: LogId, bytes_max: usize) -> impl Iterator<Item = Result<Bytes, Fault>> + use<> {
-        let Self { mut records, newest, leases, revision, compact_revision, last: _ } = self;
+    /// Completes the state and returns it in chunks of at most `bytes_max` bytes, with `applied` as
+    /// the last entry.
+    pub fn chunks(
+        self,
+        applied: LogId,
+        bytes_max: usize,
+    ) -> impl Iterator<Item = Result<Bytes, Fault>> + use<> {
+        let Self {
+            mut records,
+            newest,
+            leases,
+            revision,
+            compact_revision,
+            last: _,
+        } = self;
         let mut live_bytes = 0;
         for (key, kv) in &newest {
             live_bytes += (key.len() + kv.value.len()) as u64;
             if leases.contains(&kv.lease) {
-                records.insert(format::attachment_key(kv.lease, key), format::attachment_record(DataSize::of(kv)));
+                records.insert(
+                    format::attachment_key(kv.lease, key),
+                    format::attachment_record(DataSize::of(kv)),
+                );
             }
             records.insert(format::current_key(key), format::version_record(kv));
         }
         records.extend(key_counts::records(newest.values()));
-        let head = Head { level: Level::default(), applied: Some(applied), revision, compact_revision, live_bytes };
+        let head = Head {
+            level: Level::default(),
+            applied: Some(applied),
+            revision,
+            compact_revision,
+            live_bytes,
+        };
         for (key, record) in format::marks(&head) {
             records.insert(key, record.unwrap_or_default());
         }
-        Chunks { records: records.into_iter(), encoder: Encoder::default(), bytes_max, is_ended: false }
+        Chunks {
+            records: records.into_iter(),
+            encoder: Encoder::default(),
+            bytes_max,
+            is_ended: false,
+        }
     }
 }
 

@@ -1,7 +1,8 @@
-//! The part of a store that is always in memory: head, membership, cleanup cursor, leases, facts, and namespaces with
-//! quotas.
+//! The part of a store that is always in memory: head, membership, cleanup cursor, leases, facts,
+//! and namespaces with quotas.
 //!
-//! It is loaded record by record, in the order of the store, when a store is opened or arrives in chunks.
+//! It is loaded record by record, in the order of the store, when a store is opened or arrives in
+//! chunks.
 
 use std::ops::Bound;
 
@@ -35,11 +36,15 @@ impl Resident {
         if view.get(&format::MAGIC_KEY)?.is_some() {
             return Self::load(&*view);
         }
-        if view.range(Bound::Unbounded, Bound::Unbounded).next().is_some() {
+        if view
+            .range(Bound::Unbounded, Bound::Unbounded)
+            .next()
+            .is_some()
+        {
             return Err(Fault::ForeignData);
         }
-        // Written first: an interrupted first flush leaves data on the later partitions, and the mark identifies it as
-        // ours.
+        // Written first: an interrupted first flush leaves data on the later partitions, and the
+        // mark identifies it as ours.
         let head = Head {
             level: Level::default(),
             applied: None,
@@ -49,7 +54,9 @@ impl Resident {
         };
         let marks = format::marks(&head);
         #[cfg(feature = "seeded-bugs")]
-        let marks = marks.into_iter().filter(|_| !model::seeded_bug("store that gets its mark with its first flush"));
+        let marks = marks
+            .into_iter()
+            .filter(|_| !model::seeded_bug("store that gets its mark with its first flush"));
         storage.ingest(&mut marks.into_iter())?;
         Ok(Self {
             head,
@@ -116,8 +123,25 @@ impl ResidentLoader {
 
     /// Completes it after the last record.
     pub(crate) fn finish(self) -> Result<Resident, Fault> {
-        let Self { is_marked: _, head, membership, cursor, leases, facts, tenants, key_counts } = self;
+        let Self {
+            is_marked: _,
+            head,
+            membership,
+            cursor,
+            leases,
+            facts,
+            tenants,
+            key_counts,
+        } = self;
         let head = head.ok_or(Fault::Damaged("no head"))?;
-        Ok(Resident { head, membership, cursor, leases, facts, tenants, key_counts })
+        Ok(Resident {
+            head,
+            membership,
+            cursor,
+            leases,
+            facts,
+            tenants,
+            key_counts,
+        })
     }
 }

@@ -32,7 +32,8 @@ impl SnapshotCheck {
     ///
     /// # Errors
     ///
-    /// As [`Import::write`](crate::Import::write), except those of a storage. The validation has failed.
+    /// As [`Import::write`](crate::Import::write), except those of a storage. The validation has
+    /// failed.
     pub fn read(&mut self, chunk: &[u8]) -> Result<(), Fault> {
         self.decoder.feed(chunk)?;
         while let Some((key, value)) = self.decoder.next()? {
@@ -50,7 +51,18 @@ impl SnapshotCheck {
     pub fn finish(self) -> Result<SnapshotSummary, Fault> {
         self.decoder.finish()?;
         let head = self.loader.finish()?.head;
-        let format::Head { level: _, applied, revision, compact_revision, live_bytes: _ } = head;
-        Ok(SnapshotSummary { applied, revision, compact_revision, keys: self.keys })
+        let format::Head {
+            level: _,
+            applied,
+            revision,
+            compact_revision,
+            live_bytes: _,
+        } = head;
+        Ok(SnapshotSummary {
+            applied,
+            revision,
+            compact_revision,
+            keys: self.keys,
+        })
     }
 }

@@ -1,17 +1,19 @@
 //! Storage on disk: a fjall keyspace for each partition, written only by bulk ingestion.
 //!
-//! An ingestion writes complete sorted tables, syncs them and their directory, and then replaces the keyspace's
-//! manifest by write, sync and rename: one atomic, durable change (`lsm-tree`: `tree/ingest.rs`, `table/writer`,
-//! `version/persist.rs`). fjall's journal and memtable are never used, so no change can be found in part. A view has
-//! the [tables](Tables) of all keyspaces between two ingestions.
+//! An ingestion writes complete sorted tables, syncs them and their directory, and then replaces
+//! the keyspace's manifest by write, sync and rename: one atomic, durable change (`lsm-tree`:
+//! `tree/ingest.rs`, `table/writer`, `version/persist.rs`). fjall's journal and memtable are never
+//! used, so no change can be found in part. A view has the [tables](Tables) of all keyspaces
+//! between two ingestions.
 //!
-//! A single keyspace would make a whole group atomic. But its tables would mix all kinds of data, so each merge would
-//! rewrite everything: for a million random puts over 100,000 keys that took 5.7 µs of CPU a put, against 1.8 µs with
-//! separate keyspaces; ranges took 1.4 times as long, and events could not be dropped by whole tables. The order of the
-//! partitions (`storage/mod.rs`) replaces that atomicity.
+//! A single keyspace would make a whole group atomic. But its tables would mix all kinds of data,
+//! so each merge would rewrite everything: for a million random puts over 100,000 keys that took
+//! 5.7 µs of CPU a put, against 1.8 µs with separate keyspaces; ranges took 1.4 times as long, and
+//! events could not be dropped by whole tables. The order of the partitions (`storage/mod.rs`)
+//! replaces that atomicity.
 //!
-//! A view keeps its tables alive. So all readers share the newest one, which is replaced after each ingestion and
-//! each merge of tables.
+//! A view keeps its tables alive. So all readers share the newest one, which is replaced after each
+//! ingestion and each merge of tables.
 
 use std::ops::Bound;
 use std::path::Path;
@@ -22,10 +24,12 @@ use bytes::Bytes;
 use fjall::compaction::Leveled;
 use fjall::compaction::filter::Factory;
 use fjall::config::{
-    BlockSizePolicy, CompressionPolicy, FilterPolicy, HashRatioPolicy, PartitioningPolicy, PinningPolicy,
-    RestartIntervalPolicy,
+    BlockSizePolicy, CompressionPolicy, FilterPolicy, HashRatioPolicy, PartitioningPolicy,
+    PinningPolicy, RestartIntervalPolicy,
 };
-use fjall::{AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode, SeqNo};
+use fjall::{
+    AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode, SeqNo,
+};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::Fault;
@@ -34,7 +38,8 @@ use crate::storage::table_compaction::{MERGE_ROOM_BYTES, TableCompactions, delet
 use crate::storage::tables::Tables;
 use crate::storage::write_back::WriteBack;
 use crate::storage::{
-    Edit, Entries, PARTITION_STARTS, STORED_KEY_BYTES_MAX, Storage, View, is_empty, large_values, partition_of,
+    Edit, Entries, PARTITION_STARTS, STORED_KEY_BYTES_MAX, Storage, View, is_empty, large_values,
+    partition_of,
 };
 
 /// The keyspaces, one for each partition.
@@ -43,20 +48,21 @@ const KEYSPACES: [&str; PARTITION_STARTS.len()] = ["current", "history", "log"];
 /// The file that marks a directory as a fjall database.
 const MARKER: &str = "version";
 
-/// Size of the cache of decompressed blocks, for point reads and hot ranges. Puts read previous versions, so they fill
-/// it too. With 64 MiB the process took 55 MB more under 256 clients, and was no faster. The operating system caches
-/// the other pages of the files.
+/// Size of the cache of decompressed blocks, for point reads and hot ranges. Puts read previous
+/// versions, so they fill it too. With 64 MiB the process took 55 MB more under 256 clients, and
+/// was no faster. The operating system caches the other pages of the files.
 const CACHE_BYTES: u64 = 8 * 1024 * 1024;
 
-/// Number of threads that merge tables. One keeps up with the writes of one machine, and leaves the other cores to the
-/// node.
+/// Number of threads that merge tables. One keeps up with the writes of one machine, and leaves the
+/// other cores to the node.
 const COMPACTION_THREADS: usize = 1;
 
 /// Maximum number of open files; tables are large and few.
 const OPEN_FILES_MAX: usize = 256;
 
-/// Maximum size in bytes of a record that a scan of the history or the log copies. A record shares the memory of its block, and there a
-/// block can end with a value of several megabytes. No limit for the size of an answer would count that memory.
+/// Maximum size in bytes of a record that a scan of the history or the log copies. A record shares
+/// the memory of its block, and there a block can end with a value of several megabytes. No limit
+/// for the size of an answer would count that memory.
 const COPIED_BYTES_MAX: usize = 1024 * 1024;
 
 /// fjall's minimum. The journal is never used.
@@ -84,8 +90,8 @@ impl FjallStorage {
     ///
     /// # Errors
     ///
-    /// [`Fault::Locked`], [`Fault::MissingStore`], [`Fault::ForeignDirectory`], and [`Fault::Storage`] when it cannot
-    /// be written or is damaged.
+    /// [`Fault::Locked`], [`Fault::MissingStore`], [`Fault::ForeignDirectory`], and
+    /// [`Fault::Storage`] when it cannot be written or is damaged.
     pub(crate) fn open(directory: Arc<Directory>) -> Result<Self, Fault> {
         let path = directory.path();
         if !path.join(MARKER).is_file() {
@@ -93,7 +99,11 @@ impl FjallStorage {
         }
         let (database, compactions) = open_database(path)?;
         let names = database.list_keyspace_names();
-        if names.len() != KEYSPACES.len() || KEYSPACES.iter().any(|name| names.iter().all(|other| **other != **name)) {
+        if names.len() != KEYSPACES.len()
+            || KEYSPACES
+                .iter()
+                .any(|name| names.iter().all(|other| **other != **name))
+        {
             return Err(Fault::ForeignDirectory {
                 path: path.to_owned(),
                 found: "it is a database with other keyspaces",
@@ -112,7 +122,11 @@ impl FjallStorage {
         Self::over(database, compactions, directory)
     }
 
-    fn over(database: Database, compactions: PartitionCompactions, directory: Arc<Directory>) -> Result<Self, Fault> {
+    fn over(
+        database: Database,
+        compactions: PartitionCompactions,
+        directory: Arc<Directory>,
+    ) -> Result<Self, Fault> {
         let partitions = open_partitions(&database)?;
         for (compactions, partition) in compactions.iter().zip(&partitions) {
             compactions.begin(partition);
@@ -133,21 +147,32 @@ impl FjallStorage {
 
 impl Drop for FjallStorage {
     fn drop(&mut self) {
-        self.compactions.iter().for_each(|compactions| compactions.end());
+        self.compactions
+            .iter()
+            .for_each(|compactions| compactions.end());
     }
 }
 
 fn open_partitions(database: &Database) -> Result<Partitions, Fault> {
     let [current, history, log] = KEYSPACES;
-    let open = |name, options: KeyspaceCreateOptions| database.keyspace(name, || options).map_err(Fault::storage);
-    Ok([open(current, current_options())?, open(history, history_options())?, open(log, log_options())?])
+    let open = |name, options: KeyspaceCreateOptions| {
+        database.keyspace(name, || options).map_err(Fault::storage)
+    };
+    Ok([
+        open(current, current_options())?,
+        open(history, history_options())?,
+        open(log, log_options())?,
+    ])
 }
 
-/// Options for the tables that are merged. They keep the indexes small compared with the data, also with long keys.
+/// Options for the tables that are merged. They keep the indexes small compared with the data, also
+/// with long keys.
 ///
-/// Flushes and new views wait while fjall finishes a merge (`lsm-tree`: `compaction/worker.rs`). It then writes the index of the last table, and loads the top
-/// level of each new index. fjall limits a table only by the size of its written data. Compression would fit more keys into a table, and enlarge
-/// its index. So these tables use no compression, and below level 0 only pairs of keys share a prefix.
+/// Flushes and new views wait while fjall finishes a merge (`lsm-tree`: `compaction/worker.rs`). It
+/// then writes the index of the last table, and loads the top level of each new index. fjall limits
+/// a table only by the size of its written data. Compression would fit more keys into a table, and
+/// enlarge its index. So these tables use no compression, and below level 0 only pairs of keys
+/// share a prefix.
 fn merged_options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .data_block_compression_policy(CompressionPolicy::all(CompressionType::None))
@@ -155,17 +180,23 @@ fn merged_options() -> KeyspaceCreateOptions {
         .index_block_partitioning_policy(partitioned_index())
 }
 
-/// Options for the newest versions. For point reads, they have filters, and blocks with a hash of their keys. The first two levels have small
-/// blocks. Merges into the other levels are larger, so these levels need smaller indexes.
+/// Options for the newest versions. For point reads, they have filters, and blocks with a hash of
+/// their keys. The first two levels have small blocks. Merges into the other levels are larger, so
+/// these levels need smaller indexes.
 fn current_options() -> KeyspaceCreateOptions {
     merged_options()
-        .data_block_size_policy(BlockSizePolicy::new([4 * 1024, 4 * 1024, large_values::BLOCK_BYTES_MAX]))
+        .data_block_size_policy(BlockSizePolicy::new([
+            4 * 1024,
+            4 * 1024,
+            large_values::BLOCK_BYTES_MAX,
+        ]))
         .data_block_hash_ratio_policy(HashRatioPolicy::all(0.75))
         .filter_block_pinning_policy(PinningPolicy::all(true))
         .compaction_strategy(merge_every(6))
 }
 
-/// Options for the history. It is read seldom and never by key, so it needs no filters and is merged late.
+/// Options for the history. It is read seldom and never by key, so it needs no filters and is
+/// merged late.
 fn history_options() -> KeyspaceCreateOptions {
     merged_options()
         .data_block_size_policy(BlockSizePolicy::all(16 * 1024))
@@ -173,8 +204,8 @@ fn history_options() -> KeyspaceCreateOptions {
         .compaction_strategy(merge_every(16))
 }
 
-/// Options for the log of events. It is written in order, so its tables do not overlap and are moved, never merged.
-/// They are compressed at once, because there is no later merge.
+/// Options for the log of events. It is written in order, so its tables do not overlap and are
+/// moved, never merged. They are compressed at once, because there is no later merge.
 fn log_options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .data_block_size_policy(BlockSizePolicy::all(16 * 1024))
@@ -183,13 +214,15 @@ fn log_options() -> KeyspaceCreateOptions {
         .compaction_strategy(merge_every(4))
 }
 
-/// Divides the index of each table into small blocks. An ingested table never keeps its whole index in memory, whatever the
-/// options (`lsm-tree`: `tree/ingest.rs`). With long keys that index is too large for the cache, so each seek would read it.
+/// Divides the index of each table into small blocks. An ingested table never keeps its whole index
+/// in memory, whatever the options (`lsm-tree`: `tree/ingest.rs`). With long keys that index is too
+/// large for the cache, so each seek would read it.
 fn partitioned_index() -> PartitioningPolicy {
     PartitioningPolicy::all(true)
 }
 
-/// Merges the newest tables when there are this many. A higher number makes writes cheaper and reads more expensive.
+/// Merges the newest tables when there are this many. A higher number makes writes cheaper and
+/// reads more expensive.
 fn merge_every(tables: u8) -> Arc<Leveled> {
     Arc::new(Leveled::default().with_l0_threshold(tables))
 }
@@ -207,10 +240,12 @@ fn open_database(path: &Path) -> Result<(Database, PartitionCompactions), Fault>
         .max_cached_files(Some(OPEN_FILES_MAX))
         .max_journaling_size(JOURNAL_BYTES)
         .open();
-    opened.map(|database| (database, compactions)).map_err(|error| match error {
-        fjall::Error::Locked => Fault::Locked(path.to_owned()),
-        error => Fault::storage(error),
-    })
+    opened
+        .map(|database| (database, compactions))
+        .map_err(|error| match error {
+            fjall::Error::Locked => Fault::Locked(path.to_owned()),
+            error => Fault::storage(error),
+        })
 }
 
 impl Storage for FjallStorage {
@@ -225,35 +260,41 @@ impl Storage for FjallStorage {
     }
 
     fn ingest(&self, group: &mut dyn Iterator<Item = Edit>) -> Result<(), Fault> {
-        // fjall's journal is empty. But this call reports a failed merge, after which fjall stops merging, and the
-        // store would only grow.
+        // fjall's journal is empty. But this call reports a failed merge, after which fjall stops
+        // merging, and the store would only grow.
         if let Err(error) = self.database.persist(PersistMode::Buffer) {
             drop(self.directory.failed(error));
         }
-        self.write(group).map_err(|error| self.directory.failed(error))
+        self.write(group)
+            .map_err(|error| self.directory.failed(error))
     }
 
-    /// Drops the tables that lie completely within the range; nothing is rewritten. This would wait for a requested
-    /// merge of the partition and delay flushes, so it is postponed until after that merge.
+    /// Drops the tables that lie completely within the range; nothing is rewritten. This would wait
+    /// for a requested merge of the partition and delay flushes, so it is postponed until after
+    /// that merge.
     fn discard(&self, start: &[u8], end: &[u8]) -> Result<(), Fault> {
         let number = partition_of(start);
         {
             // Locked, so that a merge that ends now finds the postponed range.
             let mut put_off = self.put_off.lock();
             if self.compactions[number].are_awaited() {
-                put_off[number] = Some((Bytes::copy_from_slice(start), Bytes::copy_from_slice(end)));
+                put_off[number] =
+                    Some((Bytes::copy_from_slice(start), Bytes::copy_from_slice(end)));
                 return Ok(());
             }
         }
         let partition = &self.partitions[number];
         let mut deleted = deleted_tables(partition);
-        partition.tree.drop_range(start..end).map_err(|error| self.directory.failed(error))?;
+        partition
+            .tree
+            .drop_range(start..end)
+            .map_err(|error| self.directory.failed(error))?;
         deleted().into_iter().for_each(disk::file);
         Ok(())
     }
 
-    /// Merges all tables of each partition, one partition after the other, except one without enough free space.
-    /// Ingestions continue meanwhile; other merges wait.
+    /// Merges all tables of each partition, one partition after the other, except one without
+    /// enough free space. Ingestions continue meanwhile; other merges wait.
     fn compact(&self) -> Result<(), Fault> {
         (0..self.partitions.len()).try_for_each(|number| self.merge(number))
     }
@@ -279,20 +320,28 @@ impl Storage for FjallStorage {
     }
 
     fn examine(&self) -> Result<(), Fault> {
-        self.directory
-            .examine(|| self.view().range(Bound::Unbounded, Bound::Unbounded).try_for_each(|entry| entry.map(drop)))
+        self.directory.examine(|| {
+            self.view()
+                .range(Bound::Unbounded, Bound::Unbounded)
+                .try_for_each(|entry| entry.map(drop))
+        })
     }
 }
 
 impl FjallStorage {
-    /// Replaces the newest view. The old one is dropped without the lock, because that can delete files.
+    /// Replaces the newest view. The old one is dropped without the lock, because that can delete
+    /// files.
     fn renew_view(&self, renewal: MutexGuard<'_, ()>) {
-        let old = self.newest.swap(Arc::new(FjallView::new(&self.database, &self.partitions, &self.directory)));
+        let old = self.newest.swap(Arc::new(FjallView::new(
+            &self.database,
+            &self.partitions,
+            &self.directory,
+        )));
         drop((renewal, old));
     }
 
-    /// Lets the next merge delete the tables that earlier merges have replaced. fjall allows that after each ingestion, and after this many
-    /// snapshots were closed.
+    /// Lets the next merge delete the tables that earlier merges have replaced. fjall allows that
+    /// after each ingestion, and after this many snapshots were closed.
     fn release_merged(&self) {
         for _ in 0..10_000 {
             drop(self.database.snapshot());
@@ -302,9 +351,12 @@ impl FjallStorage {
     /// Merges all tables of a partition, if there is room.
     fn merge(&self, number: usize) -> Result<(), Fault> {
         self.release_merged();
-        let (partition, compactions) = (&self.partitions[number], &self.compactions[number]);
+        let partition = &self.partitions[number];
+        let compactions = &self.compactions[number];
         if self.has_room(partition.disk_space() + MERGE_ROOM_BYTES) {
-            compactions.run(|| partition.major_compact()).map_err(|error| self.directory.failed(error))?;
+            compactions
+                .run(|| partition.major_compact())
+                .map_err(|error| self.directory.failed(error))?;
             self.renew_view(self.renewal.lock());
         }
         let put_off = self.put_off.lock()[number].take();
@@ -319,7 +371,11 @@ impl FjallStorage {
         let before = self.newest.load_full();
         let is_stored = |key: &[u8]| Ok::<_, fjall::Error>(before.tables[0].get(key)?.is_some());
         large_values::separate(group, is_stored, |(key, value)| {
-            assert!(key.len() <= STORED_KEY_BYTES_MAX, "a key of {} bytes", key.len());
+            assert!(
+                key.len() <= STORED_KEY_BYTES_MAX,
+                "a key of {} bytes",
+                key.len()
+            );
             let partition = partition_of(&key);
             let (ingestion, write_back) = match &mut ingestions[partition] {
                 Some(begun) => begun,
@@ -337,7 +393,11 @@ impl FjallStorage {
         })?;
         drop(before);
         let renewal = self.renewal.lock();
-        let finished = ingestions.into_iter().rev().flatten().try_for_each(|(ingestion, _)| ingestion.finish());
+        let finished = ingestions
+            .into_iter()
+            .rev()
+            .flatten()
+            .try_for_each(|(ingestion, _)| ingestion.finish());
         self.renew_view(renewal);
         finished
     }
@@ -345,7 +405,9 @@ impl FjallStorage {
 
 impl std::fmt::Debug for FjallStorage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("FjallStorage").field("path", &self.directory.path()).finish_non_exhaustive()
+        f.debug_struct("FjallStorage")
+            .field("path", &self.directory.path())
+            .finish_non_exhaustive()
     }
 }
 
@@ -353,7 +415,8 @@ struct FjallView {
     /// fjall's count of changes when the view was opened. Each ingestion and each merge raises it.
     seqno: SeqNo,
     tables: [Tables; PARTITION_STARTS.len()],
-    /// They keep the store locked. Otherwise, the next opening could delete the files of merged tables.
+    /// They keep the store locked. Otherwise, the next opening could delete the files of merged
+    /// tables.
     _partitions: Partitions,
     /// Dropped last, after all fields that use it.
     directory: Arc<Directory>,
@@ -364,11 +427,14 @@ impl View for FjallView {
         if key.len() > STORED_KEY_BYTES_MAX {
             return Ok(None);
         }
-        self.stored(key)?.map(|value| self.with_large(key, value)).transpose()
+        self.stored(key)?
+            .map(|value| self.with_large(key, value))
+            .transpose()
     }
 
     fn range(&self, start: Bound<&[u8]>, end: Bound<&[u8]>) -> Entries<'_> {
-        let (start, end) = (clamp_start(start), clamp_end(end));
+        let start = clamp_start(start);
+        let end = clamp_end(end);
         if is_empty(start, end) {
             return Box::new(std::iter::empty());
         }
@@ -376,28 +442,45 @@ impl View for FjallView {
             Bound::Included(key) | Bound::Excluded(key) => Some(partition_of(key)),
             Bound::Unbounded => None,
         };
-        let (first, last) = (partition(start).unwrap_or(0), partition(end).unwrap_or(PARTITION_STARTS.len() - 1));
-        let around =
-            large_values::around(start, end).into_iter().filter(|(start, end)| first == 0 && !is_empty(*start, *end));
+        let first = partition(start).unwrap_or(0);
+        let last = partition(end).unwrap_or(PARTITION_STARTS.len() - 1);
+        let around = large_values::around(start, end)
+            .into_iter()
+            .filter(|(start, end)| first == 0 && !is_empty(*start, *end));
         let later = (first.max(1)..=last).map(|partition| self.scan(partition, start, end));
-        let scans: Vec<_> = around.map(|(start, end)| self.scan(0, start, end)).chain(later).collect();
+        let scans: Vec<_> = around
+            .map(|(start, end)| self.scan(0, start, end))
+            .chain(later)
+            .collect();
         Box::new(scans.into_iter().flatten())
     }
 }
 
 impl FjallView {
     fn new(database: &Database, partitions: &Partitions, directory: &Arc<Directory>) -> Self {
-        let (seqno, tables) = (database.visible_seqno(), partitions.each_ref().map(Tables::of));
-        Self { seqno, tables, _partitions: partitions.clone(), directory: Arc::clone(directory) }
+        let seqno = database.visible_seqno();
+        let tables = partitions.each_ref().map(Tables::of);
+        Self {
+            seqno,
+            tables,
+            _partitions: partitions.clone(),
+            directory: Arc::clone(directory),
+        }
     }
 
     fn stored(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
-        self.tables[partition_of(key)].get(key).map_err(|error| self.directory.failed(error))
+        self.tables[partition_of(key)]
+            .get(key)
+            .map_err(|error| self.directory.failed(error))
     }
 
     /// The value of a key with this record, which is empty if the value is [large](large_values).
     fn with_large(&self, key: &[u8], record: Bytes) -> Result<Bytes, Fault> {
-        match record.is_empty().then(|| large_values::key_in_area(key)).flatten() {
+        match record
+            .is_empty()
+            .then(|| large_values::key_in_area(key))
+            .flatten()
+        {
             Some(moved) => Ok(self.stored(&moved)?.unwrap_or(record)),
             None => Ok(record),
         }
@@ -421,8 +504,8 @@ impl FjallView {
     }
 }
 
-/// Shortens a bound to the maximum length of a key: no stored key lies between the two, and fjall panics on longer
-/// bounds.
+/// Shortens a bound to the maximum length of a key: no stored key lies between the two, and fjall
+/// panics on longer bounds.
 fn clamp_start(bound: Bound<&[u8]>) -> Bound<&[u8]> {
     match bound {
         Bound::Included(key) | Bound::Excluded(key) if key.len() > STORED_KEY_BYTES_MAX => {
@@ -452,11 +535,19 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let root = folder.path().join("state");
         drop(FjallPlace::at(&root).unwrap().open().unwrap());
-        let entries = std::fs::read_dir(&root).unwrap().map(|entry| entry.unwrap().path());
-        let path = entries.into_iter().find(|path| path.join(MARKER).is_file()).unwrap();
+        let entries = std::fs::read_dir(&root)
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
+        let path = entries
+            .into_iter()
+            .find(|path| path.join(MARKER).is_file())
+            .unwrap();
         let storage = FjallStorage::open(Directory::new(path, true, None)).unwrap();
-        let (key, end) = (Bytes::from_static(&[0x40, 1]), [0x41]);
-        storage.ingest(&mut std::iter::once((key.clone(), Some(Bytes::new())))).unwrap();
+        let key = Bytes::from_static(&[0x40, 1]);
+        let end = [0x41];
+        storage
+            .ingest(&mut std::iter::once((key.clone(), Some(Bytes::new()))))
+            .unwrap();
         // The merge holds a lock of the partition, for which this call would wait.
         storage.compactions[partition_of(&key)].run(|| storage.discard(&[0x40], &end).unwrap());
         assert!(storage.view().get(&key).unwrap().is_some());
@@ -467,29 +558,77 @@ mod tests {
     #[test]
     fn a_large_value_lies_apart_from_its_neighbours_until_it_is_replaced() {
         let folder = tempfile::tempdir().unwrap();
-        let storage = FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
+        let storage =
+            FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
         let key = |name: u8| Bytes::from(vec![0x20, name]);
-        let (small, large) = (Bytes::from_static(b"v"), Bytes::from(vec![7; 100_000]));
-        let all = || storage.view().range(Bound::Unbounded, Bound::Unbounded).map(Result::unwrap).collect::<Vec<_>>();
-        let area = || storage.partitions[0].prefix(large_values::PADDING_KEY).count();
-        let first =
-            [(key(1), small.clone()), (key(2), large.clone()), (key(3), large.clone()), (key(4), large.clone())];
-        storage.ingest(&mut first.iter().map(|(key, value)| (key.clone(), Some(value.clone())))).unwrap();
+        let small = Bytes::from_static(b"v");
+        let large = Bytes::from(vec![7; 100_000]);
+        let all = || {
+            storage
+                .view()
+                .range(Bound::Unbounded, Bound::Unbounded)
+                .map(Result::unwrap)
+                .collect::<Vec<_>>()
+        };
+        let area = || {
+            storage.partitions[0]
+                .prefix(large_values::PADDING_KEY)
+                .count()
+        };
+        let first = [
+            (key(1), small.clone()),
+            (key(2), large.clone()),
+            (key(3), large.clone()),
+            (key(4), large.clone()),
+        ];
+        storage
+            .ingest(
+                &mut first
+                    .iter()
+                    .map(|(key, value)| (key.clone(), Some(value.clone()))),
+            )
+            .unwrap();
         let before = storage.view();
         assert_eq!((all(), area()), (first.to_vec(), 4));
-        assert!(storage.partitions[0].get(key(2)).unwrap().unwrap().is_empty());
-        let second = [(key(2), Some(small.clone())), (key(3), None), (key(4), Some(Bytes::new()))];
+        assert!(
+            storage.partitions[0]
+                .get(key(2))
+                .unwrap()
+                .unwrap()
+                .is_empty()
+        );
+        let second = [
+            (key(2), Some(small.clone())),
+            (key(3), None),
+            (key(4), Some(Bytes::new())),
+        ];
         storage.ingest(&mut second.into_iter()).unwrap();
-        assert_eq!((all(), area()), (vec![(key(1), small.clone()), (key(2), small), (key(4), Bytes::new())], 1));
+        assert_eq!(
+            (all(), area()),
+            (
+                vec![
+                    (key(1), small.clone()),
+                    (key(2), small),
+                    (key(4), Bytes::new())
+                ],
+                1
+            )
+        );
         assert_eq!(before.get(&key(3)).unwrap(), Some(large));
     }
 
     #[test]
     fn a_closed_store_has_deleted_its_merged_tables() {
         let folder = tempfile::tempdir().unwrap();
-        let storage = FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
+        let storage =
+            FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
         for _ in 0..3 {
-            storage.ingest(&mut std::iter::once((Bytes::from_static(&[0x20, 1]), Some(Bytes::new())))).unwrap();
+            storage
+                .ingest(&mut std::iter::once((
+                    Bytes::from_static(&[0x20, 1]),
+                    Some(Bytes::new()),
+                )))
+                .unwrap();
         }
         let tables = storage.partitions[0].path().join("tables");
         storage.compact_first().unwrap();
@@ -500,27 +639,42 @@ mod tests {
     #[test]
     fn a_merge_of_long_keys_writes_few_blocks_that_are_larger_than_their_index() {
         let folder = tempfile::tempdir().unwrap();
-        let storage = FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
-        let key = |number: u64| Bytes::from([&[0x20][..], &number.to_be_bytes(), &[b'k'; 1900]].concat());
-        storage.ingest(&mut (0..900).map(|number| (key(number), Some(Bytes::new())))).unwrap();
+        let storage =
+            FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
+        let key =
+            |number: u64| Bytes::from([&[0x20][..], &number.to_be_bytes(), &[b'k'; 1900]].concat());
+        storage
+            .ingest(&mut (0..900).map(|number| (key(number), Some(Bytes::new()))))
+            .unwrap();
         storage.compact_first().unwrap();
         let tables = storage.partitions[0].tree.current_version();
-        assert_eq!(tables.iter_tables().map(|table| table.metadata.data_block_count).sum::<u64>(), 100);
+        assert_eq!(
+            tables
+                .iter_tables()
+                .map(|table| table.metadata.data_block_count)
+                .sum::<u64>(),
+            100
+        );
         assert!(storage.partitions[0].disk_space() > 900 * 1900);
     }
 
     #[test]
     fn a_small_old_record_does_not_keep_the_memory_of_its_large_neighbour() {
         let folder = tempfile::tempdir().unwrap();
-        let storage = FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
+        let storage =
+            FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
         for tag in [0x30, 0x40] {
             let records = [(1, 100), (2, 2 * COPIED_BYTES_MAX)];
-            let records = records.map(|(name, bytes)| (Bytes::from(vec![tag, name]), Some(vec![7; bytes].into())));
+            let records = records
+                .map(|(name, bytes)| (Bytes::from(vec![tag, name]), Some(vec![7; bytes].into())));
             storage.ingest(&mut records.clone().into_iter()).unwrap();
             let view = storage.view();
             let mut scan = view.range(Bound::Included(&[tag]), Bound::Excluded(&[tag + 1]));
             let (key, value) = scan.next().unwrap().unwrap();
-            assert_eq!((key, Some(&value)), (records[0].0.clone(), records[0].1.as_ref()));
+            assert_eq!(
+                (key, Some(&value)),
+                (records[0].0.clone(), records[0].1.as_ref())
+            );
             assert!(value.is_unique(), "the scan still has the block");
         }
     }
@@ -528,35 +682,69 @@ mod tests {
     #[test]
     fn a_merge_removes_deleted_keys() {
         let folder = tempfile::tempdir().unwrap();
-        let storage = FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
+        let storage =
+            FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
         let key = |number: u64| Bytes::from([&[0x20][..], &number.to_be_bytes()].concat());
-        storage.ingest(&mut (0..50).map(|number| (key(number), Some(Bytes::new())))).unwrap();
-        storage.ingest(&mut (0..10).map(|number| (key(number), None))).unwrap();
+        storage
+            .ingest(&mut (0..50).map(|number| (key(number), Some(Bytes::new()))))
+            .unwrap();
+        storage
+            .ingest(&mut (0..10).map(|number| (key(number), None)))
+            .unwrap();
         assert_eq!(storage.tombstones(), 10);
         storage.compact_first().unwrap();
         assert_eq!(storage.tombstones(), 0);
-        assert_eq!(storage.view().range(Bound::Unbounded, Bound::Unbounded).count(), 40);
+        assert_eq!(
+            storage
+                .view()
+                .range(Bound::Unbounded, Bound::Unbounded)
+                .count(),
+            40
+        );
     }
 
     #[test]
     fn an_open_view_keeps_no_deleted_or_overwritten_keys_in_the_merged_tables() {
         let folder = tempfile::tempdir().unwrap();
-        let storage = FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
+        let storage =
+            FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
         let key = |number: u8| Bytes::from(vec![0x20, number]);
         let write = |numbers: std::ops::Range<u8>, value: Option<&'static str>| {
-            storage.ingest(&mut numbers.map(|number| (key(number), value.map(Bytes::from)))).unwrap();
+            storage
+                .ingest(&mut numbers.map(|number| (key(number), value.map(Bytes::from))))
+                .unwrap();
         };
         write(0..50, Some("old"));
         let open = storage.view();
         write(0..50, Some("new"));
         write(0..10, None);
         storage.compact_first().unwrap();
-        assert_eq!((storage.tombstones(), storage.partitions[0].approximate_len()), (0, 40));
+        assert_eq!(
+            (
+                storage.tombstones(),
+                storage.partitions[0].approximate_len()
+            ),
+            (0, 40)
+        );
         // The second merge makes fjall forget the first tables.
         write(10..20, None);
         storage.compact_first().unwrap();
-        let kept: Vec<_> = open.range(Bound::Unbounded, Bound::Unbounded).map(Result::unwrap).collect();
-        assert_eq!(kept, (0..50).map(|number| (key(number), Bytes::from("old"))).collect::<Vec<_>>());
-        assert_eq!((open.get(&key(0)).unwrap(), storage.view().get(&key(0)).unwrap()), (Some("old".into()), None));
+        let kept: Vec<_> = open
+            .range(Bound::Unbounded, Bound::Unbounded)
+            .map(Result::unwrap)
+            .collect();
+        assert_eq!(
+            kept,
+            (0..50)
+                .map(|number| (key(number), Bytes::from("old")))
+                .collect::<Vec<_>>()
+        );
+        assert_eq!(
+            (
+                open.get(&key(0)).unwrap(),
+                storage.view().get(&key(0)).unwrap()
+            ),
+            (Some("old".into()), None)
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! A place on disk: stores in numbered directories, and a small file with the number of the current one.
+//! A place on disk: stores in numbered directories, and a small file with the number of the current
+//! one.
 //!
 //! ```text
 //! current       number of the current store, in decimal, with a line feed
@@ -6,14 +7,17 @@
 //! 1, 2, ...     stores; their numbers are permanent, because an open store looks for its files in its original directory
 //! ```
 //!
-//! Only `current` decides. A store is built and synced in a directory with a new number. Then `current` is replaced by
-//! write, sync, rename and sync of the directory, so after a crash at any moment it names one of the two complete
-//! stores. The place itself is created under another name and renamed, so a directory without `current` is never ours.
+//! Only `current` decides. A store is built and synced in a directory with a new number. Then
+//! `current` is replaced by write, sync, rename and sync of the directory, so after a crash at any
+//! moment it names one of the two complete stores. The place itself is created under another name
+//! and renamed, so a directory without `current` is never ours.
 //!
-//! The directory of a former store is deleted with the last handle and view of it, on whichever thread that is, so
-//! reads in progress can finish. After a crash, the next opening deletes former and incomplete stores.
+//! The directory of a former store is deleted with the last handle and view of it, on whichever
+//! thread that is, so reads in progress can finish. After a crash, the next opening deletes former
+//! and incomplete stores.
 //!
-//! A store that fails leaves a file `failed` in its directory, so that the next opening can check it for damage.
+//! A store that fails leaves a file `failed` in its directory, so that the next opening can check
+//! it for damage.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -48,7 +52,12 @@ pub(crate) struct Directory {
 
 impl Directory {
     pub(crate) fn new(path: PathBuf, is_kept: bool, lock: Option<Arc<File>>) -> Arc<Self> {
-        Arc::new(Self { path, is_kept: AtomicBool::new(is_kept), has_failed: AtomicBool::default(), _lock: lock })
+        Arc::new(Self {
+            path,
+            is_kept: AtomicBool::new(is_kept),
+            has_failed: AtomicBool::default(),
+            _lock: lock,
+        })
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -56,7 +65,10 @@ impl Directory {
     }
 
     /// Records that the store has failed, for this process and the next one.
-    pub(crate) fn failed(&self, error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Fault {
+    pub(crate) fn failed(
+        &self,
+        error: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+    ) -> Fault {
         if !self.has_failed.swap(true, Ordering::AcqRel) {
             // If this fails too, the next process finds the damage when it reads it.
             let _ = File::create(self.path.join(FAILED));
@@ -69,7 +81,8 @@ impl Directory {
         self.has_failed.load(Ordering::Acquire)
     }
 
-    /// Calls `examine` if the store has failed in an earlier process, and deletes that record if the store is intact.
+    /// Calls `examine` if the store has failed in an earlier process, and deletes that record if
+    /// the store is intact.
     pub(crate) fn examine(&self, examine: impl FnOnce() -> Result<(), Fault>) -> Result<(), Fault> {
         let mark = self.path.join(FAILED);
         if !mark.exists() {
@@ -123,15 +136,26 @@ impl Numbers {
 
 impl Inner {
     fn directory(&self, number: u64, is_kept: bool) -> Arc<Directory> {
-        Directory::new(numbered(&self.root, number), is_kept, Some(Arc::clone(&self.lock)))
+        Directory::new(
+            numbered(&self.root, number),
+            is_kept,
+            Some(Arc::clone(&self.lock)),
+        )
     }
 
     /// Deletes all unused stores, except the current one.
     fn clear(&self, numbers: &Numbers, current: u64) -> io::Result<()> {
-        let is_used = |number| numbers.used.get(&number).is_some_and(|used| used.strong_count() > 0);
+        let is_used = |number| {
+            numbers
+                .used
+                .get(&number)
+                .is_some_and(|used| used.strong_count() > 0)
+        };
         for file in fs::read_dir(&self.root)? {
             let file = file?;
-            if number_of(&file.file_name()).is_some_and(|number| number != current && !is_used(number)) {
+            if number_of(&file.file_name())
+                .is_some_and(|number| number != current && !is_used(number))
+            {
                 remove(&file.path())?;
             }
         }
@@ -140,19 +164,26 @@ impl Inner {
 }
 
 impl FjallPlace {
-    /// Opens the directory at `path`, or creates it with its parents. It must be absent, empty or such a place. Fails
-    /// if another process has it open.
+    /// Opens the directory at `path`, or creates it with its parents. It must be absent, empty or
+    /// such a place. Fails if another process has it open.
     ///
     /// # Errors
     ///
-    /// [`Fault::Locked`], [`Fault::ForeignDirectory`], and [`Fault::Storage`] when it cannot be written.
+    /// [`Fault::Locked`], [`Fault::ForeignDirectory`], and [`Fault::Storage`] when it cannot be
+    /// written.
     pub fn at(path: impl AsRef<Path>) -> Result<Self, Fault> {
         let root = path.as_ref().to_owned();
         if !root.join(POINTER).is_file() {
             create(&root)?;
         }
         let lock = Arc::new(lock(&root)?);
-        Ok(Self { inner: Arc::new(Inner { root, lock, numbers: Mutex::default() }) })
+        Ok(Self {
+            inner: Arc::new(Inner {
+                root,
+                lock,
+                numbers: Mutex::default(),
+            }),
+        })
     }
 }
 
@@ -163,31 +194,45 @@ impl StorePlace for FjallPlace {
         let directory = self.inner.directory(current, true);
         let storage = FjallStorage::open(Arc::clone(&directory))?;
         numbers.note(current, &directory);
-        self.inner.clear(&numbers, current).map_err(Fault::storage)?;
+        self.inner
+            .clear(&numbers, current)
+            .map_err(Fault::storage)?;
         (numbers.last, numbers.staged) = (numbers.last.max(current), None);
         Ok(Arc::new(storage))
     }
 
     fn stage(&self) -> Result<Box<dyn StagedStore>, Fault> {
         let mut numbers = self.inner.numbers.lock();
-        let number = numbers.last.max(highest(&self.inner.root).map_err(Fault::storage)?) + 1;
+        let number = numbers
+            .last
+            .max(highest(&self.inner.root).map_err(Fault::storage)?)
+            + 1;
         // Stores of earlier, interrupted attempts occupy the space that this one needs.
         if let Ok(current) = read_pointer(&self.inner.root)
             && numbered(&self.inner.root, current).is_dir()
         {
-            self.inner.clear(&numbers, current).map_err(Fault::storage)?;
+            self.inner
+                .clear(&numbers, current)
+                .map_err(Fault::storage)?;
         }
         (numbers.last, numbers.staged) = (number, Some(number));
         let directory = self.inner.directory(number, false);
         let storage = Arc::new(FjallStorage::create(Arc::clone(&directory))?);
         numbers.note(number, &directory);
-        Ok(Box::new(FjallStagedStore { place: Arc::clone(&self.inner), number, storage, directory }))
+        Ok(Box::new(FjallStagedStore {
+            place: Arc::clone(&self.inner),
+            number,
+            storage,
+            directory,
+        }))
     }
 }
 
 impl std::fmt::Debug for FjallPlace {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("FjallPlace").field("root", &self.inner.root).finish_non_exhaustive()
+        f.debug_struct("FjallPlace")
+            .field("root", &self.inner.root)
+            .finish_non_exhaustive()
     }
 }
 
@@ -211,12 +256,16 @@ impl StagedStore for FjallStagedStore {
         }
         // If it cannot be read, the next opening deletes the former store.
         let before = read_pointer(root).ok();
-        sync_tree(self.directory.path()).and_then(|()| sync(root)).map_err(Fault::storage)?;
+        sync_tree(self.directory.path())
+            .and_then(|()| sync(root))
+            .map_err(Fault::storage)?;
         // From here on it may be the current one, even if the next steps fail.
         self.directory.keep(true);
         write_pointer(root, self.number).map_err(Fault::storage)?;
         numbers.staged = None;
-        let Some(before) = before else { return Ok(self.storage) };
+        let Some(before) = before else {
+            return Ok(self.storage);
+        };
         match numbers.used.get(&before).and_then(Weak::upgrade) {
             Some(used) => used.keep(false),
             // If this fails, the next opening deletes it.
@@ -226,10 +275,13 @@ impl StagedStore for FjallStagedStore {
     }
 }
 
-/// Creates a place under another name and renames it, so that an interrupted creation leaves no directory that looks
-/// complete.
+/// Creates a place under another name and renames it, so that an interrupted creation leaves no
+/// directory that looks complete.
 fn create(root: &Path) -> Result<(), Fault> {
-    let foreign = |found| Fault::ForeignDirectory { path: root.to_owned(), found };
+    let foreign = |found| Fault::ForeignDirectory {
+        path: root.to_owned(),
+        found,
+    };
     if root.exists() && fs::read_dir(root).map_err(Fault::storage)?.next().is_some() {
         return Err(foreign("it holds other files"));
     }
@@ -238,17 +290,29 @@ fn create(root: &Path) -> Result<(), Fault> {
         fs::remove_dir_all(&aside).map_err(Fault::storage)?;
     }
     fs::create_dir_all(&aside).map_err(Fault::storage)?;
-    drop(FjallStorage::create(Directory::new(numbered(&aside, FIRST), true, None))?);
-    let moved = write_pointer(&aside, FIRST).and_then(|()| sync_tree(&aside)).and_then(|()| {
-        fs::rename(&aside, root)?;
-        root.parent().filter(|parent| !parent.as_os_str().is_empty()).map_or(Ok(()), sync)
-    });
+    drop(FjallStorage::create(Directory::new(
+        numbered(&aside, FIRST),
+        true,
+        None,
+    ))?);
+    let moved = write_pointer(&aside, FIRST)
+        .and_then(|()| sync_tree(&aside))
+        .and_then(|()| {
+            fs::rename(&aside, root)?;
+            root.parent()
+                .filter(|parent| !parent.as_os_str().is_empty())
+                .map_or(Ok(()), sync)
+        });
     moved.map_err(Fault::storage)
 }
 
 fn lock(root: &Path) -> Result<File, Fault> {
-    let file =
-        File::options().create(true).truncate(false).write(true).open(root.join(LOCK)).map_err(Fault::storage)?;
+    let file = File::options()
+        .create(true)
+        .truncate(false)
+        .write(true)
+        .open(root.join(LOCK))
+        .map_err(Fault::storage)?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(Fault::Locked(root.to_owned())),
@@ -266,7 +330,9 @@ fn number_of(name: &OsStr) -> Option<u64> {
 
 fn read_pointer(root: &Path) -> Result<u64, Fault> {
     let content = fs::read_to_string(root.join(POINTER)).map_err(Fault::storage)?;
-    let number = content.strip_suffix('\n').and_then(|digits| digits.parse().ok());
+    let number = content
+        .strip_suffix('\n')
+        .and_then(|digits| digits.parse().ok());
     number.ok_or(Fault::Damaged("the number of the current store"))
 }
 
@@ -296,8 +362,8 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Syncs a directory with its files. Files may disappear meanwhile: the store merges tables in the background, and
-/// syncs its own writes.
+/// Syncs a directory with its files. Files may disappear meanwhile: the store merges tables in the
+/// background, and syncs its own writes.
 fn sync_tree(path: &Path) -> io::Result<()> {
     for file in fs::read_dir(path)? {
         let file = file?;

@@ -1,8 +1,8 @@
 //! A separate area for large values of live keys, in the first partition of a fjall store.
 //!
-//! fjall reads whole blocks, and a large value ends the block of the small ones before it. So each read of such a neighbour
-//! would read up to a megabyte, and no limit for the size of a request would notice that. A scan would also read the large values
-//! of deleted keys.
+//! fjall reads whole blocks, and a large value ends the block of the small ones before it. So each
+//! read of such a neighbour would read up to a megabyte, and no limit for the size of a request
+//! would notice that. A scan would also read the large values of deleted keys.
 //!
 //! ```text
 //! 20 key      nothing       the value is in the area
@@ -10,7 +10,8 @@
 //! 21 key      value
 //! ```
 //!
-//! Both records of a key are in the same ingestion, so they change together. Users of the storage do not see the area.
+//! Both records of a key are in the same ingestion, so they change together. Users of the storage
+//! do not see the area.
 
 use std::ops::Bound;
 
@@ -53,16 +54,20 @@ pub(super) fn around<'k>(start: Bound<&'k [u8]>, end: Bound<&'k [u8]>) -> [Bound
     [(start, end_before), (start_after, end)]
 }
 
-/// Passes a group to `write` in ascending order, with its large values moved to the area. `is_stored` tells whether the store has a key.
+/// Passes a group to `write` in ascending order, with its large values moved to the area.
+/// `is_stored` tells whether the store has a key.
 pub(super) fn separate<E>(
     group: &mut dyn Iterator<Item = Edit>,
     is_stored: impl Fn(&[u8]) -> Result<bool, E>,
     mut write: impl FnMut(Edit) -> Result<(), E>,
 ) -> Result<(), E> {
-    let (mut group, mut area) = (group.peekable(), Vec::new());
+    let mut group = group.peekable();
+    let mut area = Vec::new();
     let is_used = is_stored(PADDING_KEY)?;
     while let Some((key, mut value)) = group.next_if(|(key, _)| key.as_ref() < PADDING_KEY) {
-        let is_large = value.as_ref().is_some_and(|value| value.len() >= LARGE_BYTES);
+        let is_large = value
+            .as_ref()
+            .is_some_and(|value| value.len() >= LARGE_BYTES);
         if let Some(moved) = (is_large || is_used).then(|| key_in_area(&key)).flatten() {
             if is_large {
                 area.push((moved, value.replace(Bytes::new())));
@@ -73,7 +78,10 @@ pub(super) fn separate<E>(
         write((key, value))?;
     }
     if !area.is_empty() {
-        write((Bytes::from_static(PADDING_KEY), Some(vec![0; BLOCK_BYTES_MAX as usize].into())))?;
+        write((
+            Bytes::from_static(PADDING_KEY),
+            Some(vec![0; BLOCK_BYTES_MAX as usize].into()),
+        ))?;
     }
     area.into_iter().chain(group).try_for_each(write)
 }

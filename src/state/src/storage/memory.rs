@@ -1,5 +1,5 @@
-//! Storage and its place in memory, for tests and simulations. They obey the same contracts, and disappear with the
-//! last handle.
+//! Storage and its place in memory, for tests and simulations. They obey the same contracts, and
+//! disappear with the last handle.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -16,7 +16,8 @@ use crate::storage::{Edit, Entries, Storage, View, is_empty};
 
 type Map = BTreeMap<Bytes, Bytes>;
 
-/// A map in memory. Ingested groups survive a simulated crash: open a second machine on the same storage.
+/// A map in memory. Ingested groups survive a simulated crash: open a second machine on the same
+/// storage.
 #[derive(Debug)]
 pub struct MemoryStorage {
     map: ArcSwap<Map>,
@@ -28,7 +29,11 @@ impl MemoryStorage {
     /// An empty storage.
     #[must_use]
     pub fn new() -> Self {
-        Self { map: ArcSwap::default(), bytes: AtomicU64::new(0), limit: AtomicU64::new(u64::MAX) }
+        Self {
+            map: ArcSwap::default(),
+            bytes: AtomicU64::new(0),
+            limit: AtomicU64::new(u64::MAX),
+        }
     }
 
     /// Sets the free space that it reports. It still accepts more.
@@ -73,7 +78,10 @@ impl Storage for MemoryStorage {
 
 impl MemoryStorage {
     fn replace(&self, map: Map) {
-        let bytes = map.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
+        let bytes = map
+            .iter()
+            .map(|(key, value)| (key.len() + value.len()) as u64)
+            .sum();
         self.bytes.store(bytes, Ordering::Relaxed);
         self.map.store(Arc::new(map));
     }
@@ -99,11 +107,16 @@ impl View for MemoryView {
         if is_empty(start, end) {
             return Box::new(std::iter::empty());
         }
-        Box::new(self.0.range::<[u8], _>((start, end)).map(|(key, value)| Ok((key.clone(), value.clone()))))
+        Box::new(
+            self.0
+                .range::<[u8], _>((start, end))
+                .map(|(key, value)| Ok((key.clone(), value.clone()))),
+        )
     }
 }
 
-/// A place in memory. Clones are the same place, so a test can hand it from one simulated process to the next.
+/// A place in memory. Clones are the same place, so a test can hand it from one simulated process
+/// to the next.
 #[derive(Clone)]
 pub struct MemoryPlace {
     slot: Arc<Mutex<Slot>>,
@@ -125,7 +138,12 @@ impl MemoryPlace {
     /// A place with this current store.
     #[must_use]
     pub fn over(storage: Arc<dyn Storage>) -> Self {
-        Self { slot: Arc::new(Mutex::new(Slot { current: storage, staged: 0 })) }
+        Self {
+            slot: Arc::new(Mutex::new(Slot {
+                current: storage,
+                staged: 0,
+            })),
+        }
     }
 }
 
@@ -145,7 +163,11 @@ impl StorePlace for MemoryPlace {
     fn stage(&self) -> Result<Box<dyn StagedStore>, Fault> {
         let mut slot = self.slot.lock();
         slot.staged += 1;
-        Ok(Box::new(MemoryStagedStore { place: self.clone(), number: slot.staged, map: Map::new() }))
+        Ok(Box::new(MemoryStagedStore {
+            place: self.clone(),
+            number: slot.staged,
+            map: Map::new(),
+        }))
     }
 }
 

@@ -1,16 +1,19 @@
-//! The port to the storage below the machine: a sorted map of byte strings that changes only by whole groups.
+//! The port to the storage below the machine: a sorted map of byte strings that changes only by
+//! whole groups.
 //!
 //! Contract, which `tests/storages.rs` checks for every implementation:
 //!
-//! - Keys lie on three [partitions](PARTITION_STARTS) by their first byte. The writes of a group to one partition
-//!   become visible and durable as a whole. A group that writes to several does so partition by partition, *the last
-//!   one first*: a group that is visible on one partition, now or after a crash, is visible on all later ones. When
-//!   [`Storage::ingest`] returns, it is on all partitions.
+//! - Keys lie on three [partitions](PARTITION_STARTS) by their first byte. The writes of a group to
+//!   one partition become visible and durable as a whole. A group that writes to several does so
+//!   partition by partition, *the last one first*: a group that is visible on one partition, now or
+//!   after a crash, is visible on all later ones. When [`Storage::ingest`] returns, it is on all
+//!   partitions.
 //! - A [`View`] never changes.
 //! - No key begins with the byte 21, which belongs to the storage (`large_values.rs`).
 //!
-//! Partitions exist because the three kinds of data age differently: one is rewritten all the time, one grows at random
-//! places, one grows at its end. `fjall.rs` has the cost of merging them together.
+//! Partitions exist because the three kinds of data age differently: one is rewritten all the time,
+//! one grows at random places, one grows at its end. `fjall.rs` has the cost of merging them
+//! together.
 
 pub(crate) mod fjall;
 pub(crate) mod fjall_place;
@@ -42,27 +45,28 @@ pub type Entries<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), Fault>> + 
 
 /// A durable map.
 pub trait Storage: Send + Sync {
-    /// The present map, with every group that was ingested before the call, and none that is ingested after it.
+    /// The present map, with every group that was ingested before the call, and none that is
+    /// ingested after it.
     fn view(&self) -> Arc<dyn View>;
 
-    /// Writes a group, in strictly ascending order of keys, each at most [`STORED_KEY_BYTES_MAX`] long and none empty.
-    /// Only one caller at a time may write.
+    /// Writes a group, in strictly ascending order of keys, each at most [`STORED_KEY_BYTES_MAX`]
+    /// long and none empty. Only one caller at a time may write.
     ///
     /// # Errors
     ///
     /// [`Fault`]: any number of partitions, in their order, may have been written.
     fn ingest(&self, group: &mut dyn Iterator<Item = Edit>) -> Result<(), Fault>;
 
-    /// Discards the keys from `start` to `end`, which is excluded. They will not be read again, and were never written
-    /// twice with different values. They may disappear now, later, or in part.
+    /// Discards the keys from `start` to `end`, which is excluded. They will not be read again, and
+    /// were never written twice with different values. They may disappear now, later, or in part.
     ///
     /// # Errors
     ///
     /// [`Fault`]: the keys may or may not be deleted.
     fn discard(&self, start: &[u8], end: &[u8]) -> Result<(), Fault>;
 
-    /// Rewrites the store to its minimum size, while reads and writes continue. The default does nothing, for storages
-    /// without overhead.
+    /// Rewrites the store to its minimum size, while reads and writes continue. The default does
+    /// nothing, for storages without overhead.
     ///
     /// # Errors
     ///
@@ -93,13 +97,14 @@ pub trait Storage: Send + Sync {
         true
     }
 
-    /// Whether a read has failed since the store was opened: a part is damaged, or was temporarily unavailable.
+    /// Whether a read has failed since the store was opened: a part is damaged, or was temporarily
+    /// unavailable.
     fn has_failed(&self) -> bool {
         false
     }
 
-    /// Reads the whole store, if it has failed in an earlier process. The default does nothing, for storages that
-    /// cannot be damaged.
+    /// Reads the whole store, if it has failed in an earlier process. The default does nothing, for
+    /// storages that cannot be damaged.
     ///
     /// # Errors
     ///
@@ -127,12 +132,18 @@ pub(crate) fn is_empty(start: Bound<&[u8]>, end: Bound<&[u8]>) -> bool {
     match (start, end) {
         (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,
         (Bound::Included(start), Bound::Included(end)) => start > end,
-        (Bound::Included(start) | Bound::Excluded(start), Bound::Included(end) | Bound::Excluded(end)) => start >= end,
+        (
+            Bound::Included(start) | Bound::Excluded(start),
+            Bound::Included(end) | Bound::Excluded(end),
+        ) => start >= end,
     }
 }
 
 /// The partition of a key.
 pub(crate) fn partition_of(key: &[u8]) -> usize {
     let first = key.first().copied().unwrap_or_default();
-    PARTITION_STARTS.iter().rposition(|from| first >= *from).unwrap_or_default()
+    PARTITION_STARTS
+        .iter()
+        .rposition(|from| first >= *from)
+        .unwrap_or_default()
 }

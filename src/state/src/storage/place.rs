@@ -1,12 +1,15 @@
-//! The port to the location of the stores: one store is current, and another can be built beside it and replace it
-//! atomically.
+//! The port to the location of the stores: one store is current, and another can be built beside it
+//! and replace it atomically.
 //!
 //! Contract, which `tests/places.rs` checks for every implementation:
 //!
-//! - The current store is always complete: the former one until [`StagedStore::publish`] has switched, the new one
-//!   afterwards. There is no moment between the two, even for a process that is killed or a machine that loses power.
-//! - A store that was not published is never visible, and is deleted by the next [`StorePlace::open`].
-//! - A former store stays unchanged for its users: its views can be read, and writes to it have no visible effect.
+//! - The current store is always complete: the former one until [`StagedStore::publish`] has
+//!   switched, the new one afterwards. There is no moment between the two, even for a process that
+//!   is killed or a machine that loses power.
+//! - A store that was not published is never visible, and is deleted by the next
+//!   [`StorePlace::open`].
+//! - A former store stays unchanged for its users: its views can be read, and writes to it have no
+//!   visible effect.
 
 use std::sync::Arc;
 
@@ -32,8 +35,8 @@ pub trait StorePlace: Send + Sync {
 
 /// A store under construction. Dropping it deletes it.
 pub trait StagedStore: Send {
-    /// Writes a group in strictly ascending order of keys, as [`Storage::ingest`] does. Keys ascend from group to group
-    /// too.
+    /// Writes a group in strictly ascending order of keys, as [`Storage::ingest`] does. Keys ascend
+    /// from group to group too.
     ///
     /// # Errors
     ///

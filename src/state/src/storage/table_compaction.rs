@@ -1,20 +1,21 @@
-//! Control of fjall's merges, so that they do not disturb other users of the disk: tables are synced while they are
-//! written (`write_back`), and the space of merged tables is freed gradually.
+//! Control of fjall's merges, so that they do not disturb other users of the disk: tables are
+//! synced while they are written (`write_back`), and the space of merged tables is freed gradually.
 //!
-//! fjall deletes merged tables while it holds a lock that flushes and new views need. Deleting a table of 64 MiB can take as
-//! long as a hundred syncs (`reclaim`), and there are up to a dozen. So handles keep the old tables alive until the
-//! merge is over, and another thread deletes them. The store drops these handles when it closes. Otherwise a handle could
-//! delete a file while the store is opened again, or the file of a new table with the same number.
+//! fjall deletes merged tables while it holds a lock that flushes and new views need. Deleting a
+//! table of 64 MiB can take as long as a hundred syncs (`reclaim`), and there are up to a dozen. So
+//! handles keep the old tables alive until the merge is over, and another thread deletes them. The
+//! store drops these handles when it closes. Otherwise a handle could delete a file while the store
+//! is opened again, or the file of a new table with the same number.
 //!
-//! A merge that fills the disk would make the store fail, and no merge is urgent. So merges wait while free space is
-//! low, and leave it to the log and to flushes.
+//! A merge that fills the disk would make the store fail, and no merge is urgent. So merges wait
+//! while free space is low, and leave it to the log and to flushes.
 //!
-//! fjall waits for its merges when a store is closed, which can take half a minute. So a merge in progress is aborted
-//! then, like by a crash; the next opening deletes its output. Only an error aborts a merge, and fjall would log it as
-//! a crash, so the merge's thread stops logging.
+//! fjall waits for its merges when a store is closed, which can take half a minute. So a merge in
+//! progress is aborted then, like by a crash; the next opening deletes its output. Only an error
+//! aborts a merge, and fjall would log it as a crash, so the merge's thread stops logging.
 //!
-//! The hook for all this is fjall's compaction filter, which is called for each record of a merge. The filter keeps
-//! every record.
+//! The hook for all this is fjall's compaction filter, which is called for each record of a merge.
+//! The filter keeps every record.
 
 use std::fs::File;
 use std::io;
@@ -23,7 +24,9 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use fjall::compaction::filter::{CompactionFilter, CompactionFilterResult, Context, Factory, ItemAccessor, Verdict};
+use fjall::compaction::filter::{
+    CompactionFilter, CompactionFilterResult, Context, Factory, ItemAccessor, Verdict,
+};
 use fjall::{AbstractTree, Keyspace};
 use parking_lot::Mutex;
 use tracing::{Dispatch, dispatcher};
@@ -59,7 +62,10 @@ type HeldTables = Mutex<Option<Box<dyn FnMut() -> Vec<File> + Send>>>;
 impl TableCompactions {
     /// Must be called when the keyspace is open.
     pub(crate) fn begin(&self, keyspace: &Keyspace) {
-        *self.open.lock() = Some(OpenKeyspace { keyspace: keyspace.clone(), held: Vec::new() });
+        *self.open.lock() = Some(OpenKeyspace {
+            keyspace: keyspace.clone(),
+            held: Vec::new(),
+        });
     }
 
     /// Runs a merge for which there is room, and for which the caller waits.
@@ -78,7 +84,9 @@ impl TableCompactions {
     /// Must be called before the keyspace is closed.
     pub(crate) fn end(&self) {
         self.is_over.store(true, Ordering::Release);
-        let Some(open) = self.open.lock().take() else { return };
+        let Some(open) = self.open.lock().take() else {
+            return;
+        };
         for held in open.held.iter().filter_map(Weak::upgrade) {
             let deleted = held.lock().take().map(|mut deleted| deleted());
             deleted.into_iter().flatten().for_each(disk::file);
@@ -86,8 +94,14 @@ impl TableCompactions {
     }
 
     fn compaction(&self) -> TableCompaction {
-        let (open, is_awaited) = (Arc::clone(&self.open), Arc::clone(&self.is_awaited));
-        TableCompaction { open, is_awaited, is_over: Arc::clone(&self.is_over), begun: None }
+        let open = Arc::clone(&self.open);
+        let is_awaited = Arc::clone(&self.is_awaited);
+        TableCompaction {
+            open,
+            is_awaited,
+            is_over: Arc::clone(&self.is_over),
+            begun: None,
+        }
     }
 }
 
@@ -99,7 +113,8 @@ impl Factory for TableCompactions {
         "merges"
     }
 
-    /// fjall calls this under locks of the keyspace, so the keyspace is read only when the first record comes.
+    /// fjall calls this under locks of the keyspace, so the keyspace is read only when the first
+    /// record comes.
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
         Box::new(self.compaction())
     }
@@ -123,20 +138,28 @@ struct Begun {
 
 impl OpenKeyspace {
     fn begin_merge(&mut self) -> Begun {
-        let held: Arc<HeldTables> = Arc::new(Mutex::new(Some(Box::new(deleted_tables(&self.keyspace)))));
+        let held: Arc<HeldTables> =
+            Arc::new(Mutex::new(Some(Box::new(deleted_tables(&self.keyspace)))));
         self.held.retain(|held| held.strong_count() > 0);
         self.held.push(Arc::downgrade(&held));
         let mut count = 0;
         disk::found_by(move || {
             let mut held = held.lock();
-            let Some(merged) = held.as_mut() else { return Some(Vec::new()) };
+            let Some(merged) = held.as_mut() else {
+                return Some(Vec::new());
+            };
             let files = merged();
-            // Tables are marked one by one. The marking is complete when their number no longer changes.
+            // Tables are marked one by one. The marking is complete when their number no longer
+            // changes.
             let is_over = !files.is_empty() && files.len() == count;
             count = files.len();
             held.take_if(|_| is_over).map(|_| files)
         });
-        Begun { write_back: WriteBack::new(&self.keyspace), path: self.keyspace.path().to_owned(), granted: 0 }
+        Begun {
+            write_back: WriteBack::new(&self.keyspace),
+            path: self.keyspace.path().to_owned(),
+            granted: 0,
+        }
     }
 }
 
@@ -146,7 +169,9 @@ impl TableCompaction {
         if self.is_over.load(Ordering::Acquire) {
             return Err(break_off());
         }
-        let Some(begun) = &mut self.begun else { return Ok(()) };
+        let Some(begun) = &mut self.begun else {
+            return Ok(());
+        };
         begun.write_back.wrote(bytes)?;
         if let Some(granted) = begun.granted.checked_sub(bytes) {
             begun.granted = granted;
@@ -157,12 +182,13 @@ impl TableCompaction {
             return Ok(());
         }
         let is_over = || self.is_over.load(Ordering::Acquire);
-        disk::wait_for_free_space(&begun.path, MERGE_ROOM_BYTES + bytes as u64, is_over).map_err(|_| break_off())
+        disk::wait_for_free_space(&begun.path, MERGE_ROOM_BYTES + bytes as u64, is_over)
+            .map_err(|_| break_off())
     }
 }
 
-/// The error that aborts a merge whose store is closed. The thread stops logging: it belongs to fjall and ends with the
-/// merge, because a merge on any other thread keeps the store open.
+/// The error that aborts a merge whose store is closed. The thread stops logging: it belongs to
+/// fjall and ends with the merge, because a merge on any other thread keeps the store open.
 fn break_off() -> io::Error {
     std::mem::forget(dispatcher::set_default(&Dispatch::none()));
     io::Error::new(io::ErrorKind::Interrupted, "the store is closed")
@@ -178,13 +204,17 @@ impl CompactionFilter for TableCompaction {
     }
 }
 
-/// Handles of the keyspace's present tables that will have been deleted when the returned function is called. Their
-/// files exist until the handles are dropped.
+/// Handles of the keyspace's present tables that will have been deleted when the returned function
+/// is called. Their files exist until the handles are dropped.
 pub(crate) fn deleted_tables(keyspace: &Keyspace) -> impl FnMut() -> Vec<File> + Send + use<> {
     let tables = keyspace.tree.current_version();
     move || {
-        let deleted = tables.iter_tables().filter(|table| table.is_deleted.load(Ordering::Acquire));
-        deleted.filter_map(|table| File::options().write(true).open(&*table.path).ok()).collect()
+        let deleted = tables
+            .iter_tables()
+            .filter(|table| table.is_deleted.load(Ordering::Acquire));
+        deleted
+            .filter_map(|table| File::options().write(true).open(&*table.path).ok())
+            .collect()
     }
 }
 
@@ -203,7 +233,10 @@ mod tests {
             compaction.write(1).unwrap();
             assert!(has_log());
             compactions.end();
-            assert_eq!(compaction.write(1).unwrap_err().kind(), io::ErrorKind::Interrupted);
+            assert_eq!(
+                compaction.write(1).unwrap_err().kind(),
+                io::ErrorKind::Interrupted
+            );
             assert!(!has_log());
         });
     }

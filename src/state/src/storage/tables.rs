@@ -1,11 +1,13 @@
 //! The tables of a keyspace at one moment, read without a snapshot of fjall.
 //!
-//! While a snapshot is open, merges keep all keys that were deleted or overwritten after it, and each scan has to pass them. A slow read would
-//! therefore slow down the writes of all clients. Handles of the tables keep only their files, and do not affect merges. Reads through them
-//! also take no lock, so they do not wait while fjall syncs its manifest.
+//! While a snapshot is open, merges keep all keys that were deleted or overwritten after it, and
+//! each scan has to pass them. A slow read would therefore slow down the writes of all clients.
+//! Handles of the tables keep only their files, and do not affect merges. Reads through them also
+//! take no lock, so they do not wait while fjall syncs its manifest.
 //!
-//! The tables are all data of a keyspace, because it is written only by ingestion. fjall does not document the calls that read them. They come
-//! from its crate `lsm-tree`, whose version is therefore pinned.
+//! The tables are all data of a keyspace, because it is written only by ingestion. fjall does not
+//! document the calls that read them. They come from its crate `lsm-tree`, whose version is
+//! therefore pinned.
 
 use std::ops::Bound;
 
@@ -35,23 +37,35 @@ pub(super) struct Tables {
 impl Tables {
     /// The present tables of a keyspace. No ingestion may finish during this call.
     pub(super) fn of(keyspace: &Keyspace) -> Self {
-        let (levels, version) =
-            (keyspace.tree.current_version(), keyspace.tree.get_version_history_lock().latest_version());
+        let levels = keyspace.tree.current_version();
+        let version = keyspace.tree.get_version_history_lock().latest_version();
         let find = move |key: &[u8]| {
             let hash = Filter::get_hash(key);
             // The runs come from the newest to the oldest.
             let runs = levels.iter_levels().flat_map(|level| level.iter());
-            runs.filter_map(|run| run.get_for_key(key)?.get(key, SeqNo::MAX, hash).transpose()).next().transpose()
+            runs.filter_map(|run| run.get_for_key(key)?.get(key, SeqNo::MAX, hash).transpose())
+                .next()
+                .transpose()
         };
         let scan = move |bounds: (Bound<&[u8]>, Bound<&[u8]>)| -> Records {
-            Box::new(Tree::create_internal_range::<&[u8], _>(version.clone(), &bounds, SeqNo::MAX, None))
+            Box::new(Tree::create_internal_range::<&[u8], _>(
+                version.clone(),
+                &bounds,
+                SeqNo::MAX,
+                None,
+            ))
         };
-        Self { find: Box::new(find), scan: Box::new(scan) }
+        Self {
+            find: Box::new(find),
+            scan: Box::new(scan),
+        }
     }
 
     /// The value of a key.
     pub(super) fn get(&self, key: &[u8]) -> Read<Option<Bytes>> {
-        Ok((self.find)(key)?.filter(|record| !record.is_tombstone()).map(|record| Bytes::from(record.value)))
+        Ok((self.find)(key)?
+            .filter(|record| !record.is_tombstone())
+            .map(|record| Bytes::from(record.value)))
     }
 
     /// The keys between two bounds with their values, in ascending order.
@@ -61,6 +75,8 @@ impl Tables {
         end: Bound<&[u8]>,
     ) -> impl Iterator<Item = Read<(Bytes, Bytes)>> + use<> {
         let records = (self.scan)((start, end));
-        records.map(|record| record.map(|record| (Bytes::from(record.key.user_key), Bytes::from(record.value))))
+        records.map(|record| {
+            record.map(|record| (Bytes::from(record.key.user_key), Bytes::from(record.value)))
+        })
     }
 }

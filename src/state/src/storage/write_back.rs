@@ -1,11 +1,12 @@
 //! Gradual syncs of tables while they are written.
 //!
-//! fjall syncs a table when it is complete, which is tens of megabytes. Every other sync on the disk waits behind that:
-//! those of this member's log, and those of other members on the same disk. So ingestions and merges report how much
-//! they have written, and the present part of the table is synced regularly.
+//! fjall syncs a table when it is complete, which is tens of megabytes. Every other sync on the
+//! disk waits behind that: those of this member's log, and those of other members on the same disk.
+//! So ingestions and merges report how much they have written, and the present part of the table is
+//! synced regularly.
 //!
-//! Measured: beside tables of 32 MiB, written at 64 MiB/s, syncing 3 KB took up to 80 ms, twice a second. With a sync
-//! every 2 MiB, it took up to 8 ms.
+//! Measured: beside tables of 32 MiB, written at 64 MiB/s, syncing 3 KB took up to 80 ms, twice a
+//! second. With a sync every 2 MiB, it took up to 8 ms.
 
 use std::fs::{self, File};
 use std::io;
@@ -31,7 +32,10 @@ impl WriteBack {
     }
 
     const fn into(tables: PathBuf) -> Self {
-        Self { tables, unsynced_bytes: 0 }
+        Self {
+            tables,
+            unsynced_bytes: 0,
+        }
     }
 
     /// Must be called after this many bytes were written. Syncs when they are enough.
@@ -54,8 +58,8 @@ impl WriteBack {
     }
 }
 
-/// The table that was written last. It is the caller's, or that of a concurrent writer, which in turn syncs the
-/// caller's.
+/// The table that was written last. It is the caller's, or that of a concurrent writer, which in
+/// turn syncs the caller's.
 fn newest(tables: &Path) -> io::Result<Option<PathBuf>> {
     let mut newest = None;
     for table in fs::read_dir(tables)? {
@@ -80,9 +84,13 @@ mod tests {
         assert_eq!(newest(directory.path()).unwrap(), None);
         for (table, second) in [("1", 1), ("9", 3), ("10", 2)] {
             let file = File::create(directory.path().join(table)).unwrap();
-            file.set_modified(UNIX_EPOCH + Duration::from_secs(second)).unwrap();
+            file.set_modified(UNIX_EPOCH + Duration::from_secs(second))
+                .unwrap();
         }
-        assert_eq!(newest(directory.path()).unwrap(), Some(directory.path().join("9")));
+        assert_eq!(
+            newest(directory.path()).unwrap(),
+            Some(directory.path().join("9"))
+        );
     }
 
     /// Fails if fjall moves its tables to another folder.
@@ -92,7 +100,10 @@ mod tests {
         let nowhere = directory.path().join("nowhere");
         let mut write_back = WriteBack::into(nowhere.clone());
         write_back.wrote(STEP_BYTES - 1).unwrap();
-        assert_eq!(write_back.wrote(1).unwrap_err().kind(), io::ErrorKind::NotFound);
+        assert_eq!(
+            write_back.wrote(1).unwrap_err().kind(),
+            io::ErrorKind::NotFound
+        );
         write_back.wrote(STEP_BYTES - 1).unwrap();
     }
 }

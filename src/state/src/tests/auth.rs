@@ -1,14 +1,18 @@
-//! The rules of users and roles one by one, their records in the store, and the check of every command.
+//! The rules of users and roles one by one, their records in the store, and the check of every
+//! command.
 
 use bytes::Bytes;
 use model::{
-    Access, AuthChange, AuthCommand, Command, Compare, CompareResult, DeleteRequest, Identity, KeyRange, LeaseId, Op,
-    Operand, Permission, PutRequest, ROOT, RangeRequest, Rejection, TokenDigest, TxnRequest,
+    Access, AuthChange, AuthCommand, Command, Compare, CompareResult, DeleteRequest, Identity,
+    KeyRange, LeaseId, Op, Operand, Permission, PutRequest, ROOT, RangeRequest, Rejection,
+    TokenDigest, TxnRequest,
 };
 use recipes::sync::Increment;
 use recipes::{Enqueue, OpenSession, Session, SessionRecord, contender_key};
 
-use super::rig::{Rig, bytes, compact, delete, grant, lock, put, put_leased, put_request, revoke, txn};
+use super::rig::{
+    Rig, bytes, compact, delete, grant, lock, put, put_leased, put_request, revoke, txn,
+};
 use crate::Outcome;
 
 fn auth(command: AuthCommand) -> Command {
@@ -16,20 +20,34 @@ fn auth(command: AuthCommand) -> Command {
 }
 
 pub(super) fn add_user(name: &str) -> AuthCommand {
-    AuthCommand::UserAdd { name: name.to_owned(), password: Some(bytes("hash")) }
+    AuthCommand::UserAdd {
+        name: name.to_owned(),
+        password: Some(bytes("hash")),
+    }
 }
 
 pub(super) fn add_role(name: &str) -> AuthCommand {
-    AuthCommand::RoleAdd { name: name.to_owned() }
+    AuthCommand::RoleAdd {
+        name: name.to_owned(),
+    }
 }
 
 pub(super) fn grant_role(user: &str, role: &str) -> AuthCommand {
-    AuthCommand::UserGrantRole { user: user.to_owned(), role: role.to_owned() }
+    AuthCommand::UserGrantRole {
+        user: user.to_owned(),
+        role: role.to_owned(),
+    }
 }
 
 pub(super) fn allow(role: &str, access: Access, key: &str, range_end: &str) -> AuthCommand {
-    let permission = Permission { access, range: KeyRange::from_wire(bytes(key), bytes(range_end)) };
-    AuthCommand::RoleGrantPermission { role: role.to_owned(), permission }
+    let permission = Permission {
+        access,
+        range: KeyRange::from_wire(bytes(key), bytes(range_end)),
+    };
+    AuthCommand::RoleGrantPermission {
+        role: role.to_owned(),
+        permission,
+    }
 }
 
 fn revoke_permission(role: &str, key: &str, range_end: &str) -> AuthCommand {
@@ -39,8 +57,8 @@ fn revoke_permission(role: &str, key: &str, range_end: &str) -> AuthCommand {
     }
 }
 
-/// A machine with authentication enabled and four users: root; "writer", which may read and write from "a" to "m";
-/// "reader", which may read there; "none" without a role.
+/// A machine with authentication enabled and four users: root; "writer", which may read and write
+/// from "a" to "m"; "reader", which may read there; "none" without a role.
 fn with_users(rig: &mut Rig) {
     for command in [
         add_user(ROOT),
@@ -72,8 +90,16 @@ fn as_user(rig: &mut Rig, name: &str, command: Command) -> Result<Outcome, Rejec
 fn denied(rig: &mut Rig, name: &str, command: Command) {
     let revision = rig.reader().revision();
     let result = as_user(rig, name, command.clone());
-    assert_eq!(result, Err(Rejection::PermissionDenied), "{name}: {command:?}");
-    assert_eq!(rig.reader().revision(), revision, "what is refused changes nothing");
+    assert_eq!(
+        result,
+        Err(Rejection::PermissionDenied),
+        "{name}: {command:?}"
+    );
+    assert_eq!(
+        rig.reader().revision(),
+        revision,
+        "what is refused changes nothing"
+    );
 }
 
 fn allowed(rig: &mut Rig, name: &str, command: Command) {
@@ -85,39 +111,90 @@ fn allowed(rig: &mut Rig, name: &str, command: Command) {
 fn every_rule_of_management_has_its_refusal() {
     let mut rig = Rig::in_memory();
     let refused = |rig: &mut Rig, command: AuthCommand| rig.refused(auth(command));
-    assert_eq!(refused(&mut rig, AuthCommand::Enable), Rejection::RootUserNotExist);
+    assert_eq!(
+        refused(&mut rig, AuthCommand::Enable),
+        Rejection::RootUserNotExist
+    );
     rig.ok(auth(add_user(ROOT)));
-    assert_eq!(refused(&mut rig, AuthCommand::Enable), Rejection::RootRoleNotGranted);
+    assert_eq!(
+        refused(&mut rig, AuthCommand::Enable),
+        Rejection::RootRoleNotGranted
+    );
     assert_eq!(refused(&mut rig, add_user(ROOT)), Rejection::UserExists);
     assert_eq!(refused(&mut rig, add_user("")), Rejection::UserNameEmpty);
     assert_eq!(refused(&mut rig, add_role("")), Rejection::RoleNameEmpty);
-    assert_eq!(refused(&mut rig, grant_role("u", "r")), Rejection::UserNotFound);
-    assert_eq!(refused(&mut rig, grant_role(ROOT, "r")), Rejection::RoleNotFound);
+    assert_eq!(
+        refused(&mut rig, grant_role("u", "r")),
+        Rejection::UserNotFound
+    );
+    assert_eq!(
+        refused(&mut rig, grant_role(ROOT, "r")),
+        Rejection::RoleNotFound
+    );
     rig.ok(auth(add_role("r")));
     assert_eq!(refused(&mut rig, add_role("r")), Rejection::RoleExists);
-    assert_eq!(refused(&mut rig, allow("x", Access::Read, "a", "")), Rejection::RoleNotFound);
-    assert_eq!(refused(&mut rig, allow("r", Access::Read, "b", "a")), Rejection::InvalidAuthManagement);
-    assert_eq!(refused(&mut rig, revoke_permission("r", "a", "")), Rejection::PermissionNotGranted);
-    assert_eq!(refused(&mut rig, revoke_permission("x", "a", "")), Rejection::RoleNotFound);
-    let unrole = |user: &str, role: &str| AuthCommand::UserRevokeRole { user: user.to_owned(), role: role.to_owned() };
-    assert_eq!(refused(&mut rig, unrole(ROOT, "r")), Rejection::RoleNotGranted);
+    assert_eq!(
+        refused(&mut rig, allow("x", Access::Read, "a", "")),
+        Rejection::RoleNotFound
+    );
+    assert_eq!(
+        refused(&mut rig, allow("r", Access::Read, "b", "a")),
+        Rejection::InvalidAuthManagement
+    );
+    assert_eq!(
+        refused(&mut rig, revoke_permission("r", "a", "")),
+        Rejection::PermissionNotGranted
+    );
+    assert_eq!(
+        refused(&mut rig, revoke_permission("x", "a", "")),
+        Rejection::RoleNotFound
+    );
+    let unrole = |user: &str, role: &str| AuthCommand::UserRevokeRole {
+        user: user.to_owned(),
+        role: role.to_owned(),
+    };
+    assert_eq!(
+        refused(&mut rig, unrole(ROOT, "r")),
+        Rejection::RoleNotGranted
+    );
     assert_eq!(refused(&mut rig, unrole("x", "r")), Rejection::UserNotFound);
     let name = "x".to_owned();
-    assert_eq!(refused(&mut rig, AuthCommand::UserDelete { name: name.clone() }), Rejection::UserNotFound);
-    assert_eq!(refused(&mut rig, AuthCommand::RoleDelete { name: name.clone() }), Rejection::RoleNotFound);
-    let change = AuthCommand::UserChangePassword { name, password: Bytes::new() };
+    assert_eq!(
+        refused(&mut rig, AuthCommand::UserDelete { name: name.clone() }),
+        Rejection::UserNotFound
+    );
+    assert_eq!(
+        refused(&mut rig, AuthCommand::RoleDelete { name: name.clone() }),
+        Rejection::RoleNotFound
+    );
+    let change = AuthCommand::UserChangePassword {
+        name,
+        password: Bytes::new(),
+    };
     assert_eq!(refused(&mut rig, change), Rejection::UserNotFound);
-    let token = AuthCommand::GrantToken { user: ROOT.to_owned(), token: TokenDigest([0; 32]), auth_revision: 1 };
+    let token = AuthCommand::GrantToken {
+        user: ROOT.to_owned(),
+        token: TokenDigest([0; 32]),
+        auth_revision: 1,
+    };
     assert_eq!(refused(&mut rig, token), Rejection::AuthNotEnabled);
-    // The role root exists without having been added, and cannot be removed while authentication is enabled.
+    // The role root exists without having been added, and cannot be removed while authentication is
+    // enabled.
     rig.ok(auth(grant_role(ROOT, ROOT)));
     rig.ok(auth(AuthCommand::Enable));
     for command in [
-        AuthCommand::UserDelete { name: ROOT.to_owned() },
-        AuthCommand::RoleDelete { name: ROOT.to_owned() },
+        AuthCommand::UserDelete {
+            name: ROOT.to_owned(),
+        },
+        AuthCommand::RoleDelete {
+            name: ROOT.to_owned(),
+        },
         unrole(ROOT, ROOT),
     ] {
-        assert_eq!(as_user(&mut rig, ROOT, auth(command)), Err(Rejection::InvalidAuthManagement));
+        assert_eq!(
+            as_user(&mut rig, ROOT, auth(command)),
+            Err(Rejection::InvalidAuthManagement)
+        );
     }
 }
 
@@ -127,7 +204,11 @@ fn the_revision_counts_changes_that_invalidate_tokens() {
     let revision = |rig: &Rig| rig.reader().auth().revision();
     assert_eq!(revision(&rig), 1);
     with_users(&mut rig);
-    assert_eq!(revision(&rig), 12, "eleven changes; switching it on is none");
+    assert_eq!(
+        revision(&rig),
+        12,
+        "eleven changes; switching it on is none"
+    );
     allowed(&mut rig, ROOT, auth(AuthCommand::Enable));
     allowed(&mut rig, ROOT, auth(grant_role("writer", "rw")));
     assert_eq!(revision(&rig), 12, "nothing changed");
@@ -136,12 +217,19 @@ fn the_revision_counts_changes_that_invalidate_tokens() {
     assert_eq!(revision(&rig), 13);
     allowed(&mut rig, ROOT, auth(AuthCommand::Disable));
     assert_eq!(revision(&rig), 13);
-    assert_eq!(rig.reader().revision(), key_revision, "the keys' revision is another");
+    assert_eq!(
+        rig.reader().revision(),
+        key_revision,
+        "the keys' revision is another"
+    );
 }
 
 #[test]
 fn k10_everything_is_kept_sent_and_the_same_on_every_member() {
-    for [mut rig, mut other] in [[Rig::on_disk(), Rig::in_memory()], [Rig::in_memory(), Rig::on_disk()]] {
+    for [mut rig, mut other] in [
+        [Rig::on_disk(), Rig::in_memory()],
+        [Rig::in_memory(), Rig::on_disk()],
+    ] {
         with_users(&mut rig);
         rig.flush();
         other.take_over(&rig);
@@ -155,7 +243,10 @@ fn k10_everything_is_kept_sent_and_the_same_on_every_member() {
         rig.restart();
         assert_eq!(rig.reader().auth(), before);
         other.catch_up(&rig);
-        assert_eq!((other.reader().auth(), other.everything()), (before, rig.everything()));
+        assert_eq!(
+            (other.reader().auth(), other.everything()),
+            (before, rig.everything())
+        );
         denied(&mut other, "reader", txn_reading("b"));
     }
 }
@@ -163,7 +254,9 @@ fn k10_everything_is_kept_sent_and_the_same_on_every_member() {
 fn txn_reading(key: &str) -> Command {
     Command::Txn(TxnRequest {
         failure: vec![Op::Txn(TxnRequest::default())],
-        ..txn(vec![Op::Range(RangeRequest::new(KeyRange::Single(bytes(key))))])
+        ..txn(vec![Op::Range(RangeRequest::new(KeyRange::Single(bytes(
+            key,
+        ))))])
     })
 }
 
@@ -172,28 +265,68 @@ fn the_identity_is_checked_first() {
     let mut rig = Rig::in_memory();
     with_users(&mut rig);
     let current = user(&rig, "writer");
-    assert_eq!(rig.reply_to(Identity::default(), put("b", "1")).result, Err(Rejection::UserNameEmpty));
-    let old = Identity { auth_revision: current.auth_revision - 1, ..current };
-    assert_eq!(rig.reply_to(old.clone(), put("b", "1")).result.err(), None, "the present rights count");
+    assert_eq!(
+        rig.reply_to(Identity::default(), put("b", "1")).result,
+        Err(Rejection::UserNameEmpty)
+    );
+    let old = Identity {
+        auth_revision: current.auth_revision - 1,
+        ..current
+    };
+    assert_eq!(
+        rig.reply_to(old.clone(), put("b", "1")).result.err(),
+        None,
+        "the present rights count"
+    );
     let login = AuthCommand::GrantToken {
         user: old.user.clone(),
         token: TokenDigest([7; 32]),
         auth_revision: old.auth_revision,
     };
-    assert!(rig.reply_to(Identity::cluster(), auth(login)).result.is_ok(), "the password is still the same");
-    assert_eq!(rig.reply_to(old, auth(add_user("x"))).result, Err(Rejection::PermissionDenied));
+    assert!(
+        rig.reply_to(Identity::cluster(), auth(login))
+            .result
+            .is_ok(),
+        "the password is still the same"
+    );
+    assert_eq!(
+        rig.reply_to(old, auth(add_user("x"))).result,
+        Err(Rejection::PermissionDenied)
+    );
     denied(&mut rig, "gone", put("b", "1"));
     let root = user(&rig, ROOT);
     allowed(&mut rig, ROOT, auth(add_user("y")));
-    assert!(rig.reply_to(root.clone(), auth(add_user("x"))).result.is_ok(), "root is looked up");
-    allowed(&mut rig, ROOT, auth(AuthCommand::UserChangePassword { name: ROOT.to_owned(), password: bytes("new") }));
+    assert!(
+        rig.reply_to(root.clone(), auth(add_user("x")))
+            .result
+            .is_ok(),
+        "root is looked up"
+    );
+    allowed(
+        &mut rig,
+        ROOT,
+        auth(AuthCommand::UserChangePassword {
+            name: ROOT.to_owned(),
+            password: bytes("new"),
+        }),
+    );
     for _ in 0..2 {
-        assert_eq!(rig.reply_to(root.clone(), auth(add_user("z"))).result, Err(Rejection::InvalidAuthToken));
+        assert_eq!(
+            rig.reply_to(root.clone(), auth(add_user("z"))).result,
+            Err(Rejection::InvalidAuthToken)
+        );
         rig.flush();
         rig.restart();
     }
-    assert!(rig.reply_to(Identity::cluster(), put("z", "1")).result.is_ok());
-    assert_eq!(rig.reply_to(Identity::default(), grant(7)).result, Err(Rejection::UserNameEmpty));
+    assert!(
+        rig.reply_to(Identity::cluster(), put("z", "1"))
+            .result
+            .is_ok()
+    );
+    assert_eq!(
+        rig.reply_to(Identity::default(), grant(7)).result,
+        Err(Rejection::UserNameEmpty)
+    );
 }
 
 #[test]
@@ -214,8 +347,14 @@ fn writing_needs_writing_and_showing_needs_reading() {
         denied(&mut rig, name, delete("b", "z"));
         denied(&mut rig, name, delete("b", "\0"));
     }
-    let showing = Command::Put(PutRequest { prev_kv: true, ..put_request("b", "2") });
-    let deleting = Command::Delete(DeleteRequest { range: KeyRange::Single(bytes("b")), prev_kv: true });
+    let showing = Command::Put(PutRequest {
+        prev_kv: true,
+        ..put_request("b", "2")
+    });
+    let deleting = Command::Delete(DeleteRequest {
+        range: KeyRange::Single(bytes("b")),
+        prev_kv: true,
+    });
     for command in [showing, deleting] {
         denied(&mut rig, "blind", command.clone());
         allowed(&mut rig, "writer", command);
@@ -234,33 +373,78 @@ fn no_part_of_a_transaction_is_passed_over() {
     let mut rig = Rig::in_memory();
     with_users(&mut rig);
     rig.reply_to(Identity::cluster(), grant(1)).result.unwrap();
-    rig.reply_to(Identity::cluster(), put_leased("z", 1)).result.unwrap();
+    rig.reply_to(Identity::cluster(), put_leased("z", 1))
+        .result
+        .unwrap();
     let range = |key: &str| Op::Range(RangeRequest::new(KeyRange::Single(bytes(key))));
     let hidden = [
         range("z"),
         Op::Put(put_request("z", "1")),
-        Op::Put(PutRequest { lease: LeaseId::new(1), ..put_request("b", "1") }),
-        Op::Delete(DeleteRequest { range: KeyRange::Single(bytes("z")), prev_kv: false }),
-        Op::Txn(TxnRequest { compares: vec![exists("z")], ..TxnRequest::default() }),
-        Op::Txn(TxnRequest { failure: vec![range("z")], ..TxnRequest::default() }),
-        Op::Txn(TxnRequest { success: vec![Op::Put(put_request("z", "1"))], ..TxnRequest::default() }),
+        Op::Put(PutRequest {
+            lease: LeaseId::new(1),
+            ..put_request("b", "1")
+        }),
+        Op::Delete(DeleteRequest {
+            range: KeyRange::Single(bytes("z")),
+            prev_kv: false,
+        }),
+        Op::Txn(TxnRequest {
+            compares: vec![exists("z")],
+            ..TxnRequest::default()
+        }),
+        Op::Txn(TxnRequest {
+            failure: vec![range("z")],
+            ..TxnRequest::default()
+        }),
+        Op::Txn(TxnRequest {
+            success: vec![Op::Put(put_request("z", "1"))],
+            ..TxnRequest::default()
+        }),
     ];
     for op in hidden {
         let write = Op::Put(put_request("c", "1"));
-        denied(&mut rig, "writer", Command::Txn(txn(vec![write.clone(), op.clone()])));
-        let failure = TxnRequest { failure: vec![op.clone()], ..txn(vec![write.clone()]) };
+        denied(
+            &mut rig,
+            "writer",
+            Command::Txn(txn(vec![write.clone(), op.clone()])),
+        );
+        let failure = TxnRequest {
+            failure: vec![op.clone()],
+            ..txn(vec![write.clone()])
+        };
         denied(&mut rig, "writer", Command::Txn(failure));
-        let inner = Op::Txn(TxnRequest { failure: vec![op], ..TxnRequest::default() });
+        let inner = Op::Txn(TxnRequest {
+            failure: vec![op],
+            ..TxnRequest::default()
+        });
         denied(&mut rig, "writer", Command::Txn(txn(vec![write, inner])));
     }
-    let comparing = TxnRequest { compares: vec![exists("z")], ..txn(vec![Op::Put(put_request("c", "1"))]) };
+    let comparing = TxnRequest {
+        compares: vec![exists("z")],
+        ..txn(vec![Op::Put(put_request("c", "1"))])
+    };
     denied(&mut rig, "writer", Command::Txn(comparing));
-    let fine = TxnRequest { compares: vec![exists("b")], failure: vec![range("b")], ..txn(vec![range("a")]) };
-    allowed(&mut rig, "writer", Command::Txn(TxnRequest { success: vec![Op::Put(put_request("c", "1"))], ..fine }));
+    let fine = TxnRequest {
+        compares: vec![exists("b")],
+        failure: vec![range("b")],
+        ..txn(vec![range("a")])
+    };
+    allowed(
+        &mut rig,
+        "writer",
+        Command::Txn(TxnRequest {
+            success: vec![Op::Put(put_request("c", "1"))],
+            ..fine
+        }),
+    );
 }
 
 fn exists(key: &str) -> Compare {
-    Compare { range: KeyRange::Single(bytes(key)), result: CompareResult::Greater, operand: Operand::Version(0) }
+    Compare {
+        range: KeyRange::Single(bytes(key)),
+        result: CompareResult::Greater,
+        operand: Operand::Version(0),
+    }
 }
 
 #[test]
@@ -270,13 +454,16 @@ fn a_lease_belongs_to_users_that_may_write_all_its_keys() {
     allowed(&mut rig, "writer", grant(1));
     allowed(&mut rig, "writer", put_leased("b", 1));
     denied(&mut rig, "reader", revoke(1));
-    rig.reply_to(Identity::cluster(), put_leased("z", 1)).result.unwrap();
+    rig.reply_to(Identity::cluster(), put_leased("z", 1))
+        .result
+        .unwrap();
     denied(&mut rig, "writer", put_leased("c", 1));
     denied(&mut rig, "writer", revoke(1));
     allowed(&mut rig, ROOT, revoke(1));
 }
 
-/// Another user could otherwise end a client's session before it has claimed anything, or attach a key of its own.
+/// Another user could otherwise end a client's session before it has claimed anything, or attach a
+/// key of its own.
 #[test]
 fn a_lease_without_keys_belongs_to_its_owner() {
     let mut rig = Rig::in_memory();
@@ -305,18 +492,40 @@ fn only_its_owner_uses_a_lease_with_a_chosen_id() {
     let mut rig = Rig::in_memory();
     with_users(&mut rig);
     let id = LeaseId::new(1);
-    allowed(&mut rig, "writer", Command::LeaseGrant { id, ttl: 10, is_chosen: true });
+    allowed(
+        &mut rig,
+        "writer",
+        Command::LeaseGrant {
+            id,
+            ttl: 10,
+            is_chosen: true,
+        },
+    );
     allowed(&mut rig, "writer", put_leased("b", 1));
     rig.flush();
     rig.restart();
-    let in_txn = Command::Txn(txn(vec![Op::Put(PutRequest { lease: id, ..put_request("c", "") })]));
+    let in_txn = Command::Txn(txn(vec![Op::Put(PutRequest {
+        lease: id,
+        ..put_request("c", "")
+    })]));
     let claim = recipes::Command::Claim(lock("d/", Session::Existing(id), Enqueue::TryOnly));
-    for command in [put_leased("c", 1), in_txn, Command::LeaseTtl { id, ttl: 20 }, Command::Recipe(claim.encode())] {
-        assert_eq!(as_user(&mut rig, ROOT, command.clone()), Err(Rejection::LeaseNotFound), "{command:?}");
+    for command in [
+        put_leased("c", 1),
+        in_txn,
+        Command::LeaseTtl { id, ttl: 20 },
+        Command::Recipe(claim.encode()),
+    ] {
+        assert_eq!(
+            as_user(&mut rig, ROOT, command.clone()),
+            Err(Rejection::LeaseNotFound),
+            "{command:?}"
+        );
         denied(&mut rig, "reader", command.clone());
         allowed(&mut rig, "writer", command);
     }
-    rig.reply_to(Identity::cluster(), put_leased("e", 1)).result.unwrap();
+    rig.reply_to(Identity::cluster(), put_leased("e", 1))
+        .result
+        .unwrap();
     allowed(&mut rig, ROOT, revoke(1));
 }
 
@@ -325,9 +534,13 @@ fn a_new_user_does_not_own_the_leases_of_a_deleted_one_with_its_name() {
     let mut rig = Rig::in_memory();
     with_users(&mut rig);
     allowed(&mut rig, "writer", grant(1));
-    for command in
-        [AuthCommand::UserDelete { name: "writer".to_owned() }, add_user("writer"), grant_role("writer", "rw")]
-    {
+    for command in [
+        AuthCommand::UserDelete {
+            name: "writer".to_owned(),
+        },
+        add_user("writer"),
+        grant_role("writer", "rw"),
+    ] {
         allowed(&mut rig, ROOT, auth(command));
     }
     rig.flush();
@@ -348,16 +561,30 @@ fn a_new_user_does_not_get_the_answers_of_a_deleted_one_with_its_name() {
     };
     assert!(is_executed(&mut rig));
     let name = || "writer".to_owned();
-    allowed(&mut rig, ROOT, auth(AuthCommand::UserChangePassword { name: name(), password: bytes("new") }));
+    allowed(
+        &mut rig,
+        ROOT,
+        auth(AuthCommand::UserChangePassword {
+            name: name(),
+            password: bytes("new"),
+        }),
+    );
     allowed(&mut rig, ROOT, auth(grant_role("writer", "ro")));
     rig.flush();
     rig.restart();
     assert!(!is_executed(&mut rig), "it is still the same user");
-    for command in [AuthCommand::UserDelete { name: name() }, add_user("writer"), grant_role("writer", "rw")] {
+    for command in [
+        AuthCommand::UserDelete { name: name() },
+        add_user("writer"),
+        grant_role("writer", "rw"),
+    ] {
         allowed(&mut rig, ROOT, auth(command));
     }
     assert!(is_executed(&mut rig));
-    assert!(!is_executed(&mut rig), "the new user has an answer of its own");
+    assert!(
+        !is_executed(&mut rig),
+        "the new user has an answer of its own"
+    );
 }
 
 #[test]
@@ -368,10 +595,16 @@ fn a_login_is_current_until_its_user_gets_another_password() {
     allowed(
         &mut rig,
         ROOT,
-        auth(AuthCommand::UserChangePassword { name: "writer".to_owned(), password: bytes("new") }),
+        auth(AuthCommand::UserChangePassword {
+            name: "writer".to_owned(),
+            password: bytes("new"),
+        }),
     );
     let users = rig.reader().auth();
-    assert!(!users.is_login_current("writer", login) && users.is_login_current("writer", users.revision()));
+    assert!(
+        !users.is_login_current("writer", login)
+            && users.is_login_current("writer", users.revision())
+    );
     assert!(users.is_login_current("reader", login) && !users.is_login_current("unknown", login));
     assert_eq!(
         ["w", "x"].map(|name| users.decoy_password(name).cloned()),
@@ -385,7 +618,11 @@ fn a_notice_does_not_take_a_lease_from_its_owner() {
     with_users(&mut rig);
     allowed(&mut rig, "writer", grant(1));
     let may_write = allow("sessions", Access::Write, "/-/_sessions/", "/-/_sessions0");
-    for command in [add_role("sessions"), may_write, grant_role("writer", "sessions")] {
+    for command in [
+        add_role("sessions"),
+        may_write,
+        grant_role("writer", "sessions"),
+    ] {
         allowed(&mut rig, ROOT, auth(command));
     }
     allowed(&mut rig, "writer", put_leased("/-/_sessions/1", 1));
@@ -403,9 +640,16 @@ fn a_transaction_checks_each_lease() {
     }
     let puts_on = |leases: &[i64]| {
         let put = |(nth, lease): (usize, &i64)| {
-            Op::Put(PutRequest { lease: LeaseId::new(*lease), ..put_request(&format!("b{nth}"), "") })
+            Op::Put(PutRequest {
+                lease: LeaseId::new(*lease),
+                ..put_request(&format!("b{nth}"), "")
+            })
         };
-        Command::Txn(txn(vec![Op::Txn(txn(leases.iter().enumerate().map(put).collect()))]))
+        Command::Txn(txn(vec![Op::Txn(txn(leases
+            .iter()
+            .enumerate()
+            .map(put)
+            .collect()))]))
     };
     allowed(&mut rig, "writer", puts_on(&[1, 2, 1, 2, 1, 2]));
     allowed(&mut rig, ROOT, put_leased("z", 2));
@@ -417,12 +661,35 @@ fn a_transaction_checks_each_lease() {
 fn no_client_attaches_a_key_to_a_lease_of_the_cluster() {
     let mut rig = Rig::in_memory();
     let lease = LeaseId::of_the_cluster(7);
-    rig.reply_to(Identity::cluster(), Command::LeaseGrant { id: lease, ttl: 60, is_chosen: false }).result.unwrap();
-    let put = Op::Put(PutRequest { lease, ..put_request("b", "1") });
-    let inner = Op::Txn(TxnRequest { failure: vec![put.clone()], ..TxnRequest::default() });
-    let commands = [put_leased("b", lease.get()), Command::Txn(txn(vec![put])), Command::Txn(txn(vec![inner]))];
+    rig.reply_to(
+        Identity::cluster(),
+        Command::LeaseGrant {
+            id: lease,
+            ttl: 60,
+            is_chosen: false,
+        },
+    )
+    .result
+    .unwrap();
+    let put = Op::Put(PutRequest {
+        lease,
+        ..put_request("b", "1")
+    });
+    let inner = Op::Txn(TxnRequest {
+        failure: vec![put.clone()],
+        ..TxnRequest::default()
+    });
+    let commands = [
+        put_leased("b", lease.get()),
+        Command::Txn(txn(vec![put])),
+        Command::Txn(txn(vec![inner])),
+    ];
     for command in &commands {
-        assert_eq!(rig.refused(command.clone()), Rejection::PermissionDenied, "{command:?}");
+        assert_eq!(
+            rig.refused(command.clone()),
+            Rejection::PermissionDenied,
+            "{command:?}"
+        );
     }
     with_users(&mut rig);
     for command in commands {
@@ -433,8 +700,15 @@ fn no_client_attaches_a_key_to_a_lease_of_the_cluster() {
 
 fn acquire(prefix: &str, session: i64) -> Command {
     let lease = LeaseId::new(session);
-    let record = SessionRecord { key: contender_key(&bytes("sessions/"), lease), value: Bytes::new() };
-    let session = Session::New(OpenSession { lease, ttl: 60, record: Some(record) });
+    let record = SessionRecord {
+        key: contender_key(&bytes("sessions/"), lease),
+        value: Bytes::new(),
+    };
+    let session = Session::New(OpenSession {
+        lease,
+        ttl: 60,
+        record: Some(record),
+    });
     let enqueue = Enqueue::Enqueue { waiting_max: None };
     Command::Recipe(recipes::Command::Claim(lock(prefix, session, enqueue)).encode())
 }
@@ -446,16 +720,24 @@ fn a_recipe_needs_rights_to_the_keys_that_it_touches() {
     with_users(&mut rig);
     let own = |key: Bytes| AuthCommand::RoleGrantPermission {
         role: "ro".to_owned(),
-        permission: Permission { access: Access::ReadWrite, range: KeyRange::Single(key) },
+        permission: Permission {
+            access: Access::ReadWrite,
+            range: KeyRange::Single(key),
+        },
     };
     let record = own(contender_key(&bytes("sessions/"), LeaseId::new(9)));
     let place = own(contender_key(&bytes("x/a/"), LeaseId::new(9)));
     let prefix = KeyRange::prefix(bytes("x/a/"));
     let see = AuthCommand::RoleGrantPermission {
         role: "ro".to_owned(),
-        permission: Permission { access: Access::Read, range: prefix },
+        permission: Permission {
+            access: Access::Read,
+            range: prefix,
+        },
     };
-    rig.reply_to(Identity::cluster(), acquire("x/a/", 8)).result.unwrap();
+    rig.reply_to(Identity::cluster(), acquire("x/a/", 8))
+        .result
+        .unwrap();
     for needed in [record, place, see] {
         denied(&mut rig, "reader", acquire("x/a/", 9));
         assert_eq!(rig.reader().leases().len(), 1, "no session is left behind");
@@ -467,10 +749,22 @@ fn a_recipe_needs_rights_to_the_keys_that_it_touches() {
 }
 
 fn increment_once(key: &str) -> Command {
-    let increment = Increment { key: bytes(key), by: 1, min: None, max: None };
+    let increment = Increment {
+        key: bytes(key),
+        by: 1,
+        min: None,
+        max: None,
+    };
     let command = Some(Box::new(recipes::Command::Increment(increment)));
-    let (record, lease) = (bytes("z/answer"), LeaseId::of_the_cluster(90));
-    let once = recipes::Idempotent { record, fingerprint: [1; 16], lease, ttl: 60, command };
+    let record = bytes("z/answer");
+    let lease = LeaseId::of_the_cluster(90);
+    let once = recipes::Idempotent {
+        record,
+        fingerprint: [1; 16],
+        lease,
+        ttl: 60,
+        command,
+    };
     Command::Recipe(recipes::Command::Idempotent(once).encode())
 }
 
@@ -481,7 +775,10 @@ fn an_answer_is_kept_where_its_user_may_not_write() {
     with_users(&mut rig);
     denied(&mut rig, "writer", increment_once("z"));
     allowed(&mut rig, "writer", increment_once("b"));
-    assert_eq!(rig.keys_of(LeaseId::of_the_cluster(90)), [bytes("z/answer")]);
+    assert_eq!(
+        rig.keys_of(LeaseId::of_the_cluster(90)),
+        [bytes("z/answer")]
+    );
 }
 
 #[test]
@@ -495,25 +792,64 @@ fn changes_of_tokens_are_reported() {
         rig.machine().apply(vec![entry]).unwrap().batch.auth
     };
     let token = TokenDigest([7; 32]);
-    let granted = told(&mut rig, AuthCommand::GrantToken { user: "reader".to_owned(), token, auth_revision: 12 });
+    let granted = told(
+        &mut rig,
+        AuthCommand::GrantToken {
+            user: "reader".to_owned(),
+            token,
+            auth_revision: 12,
+        },
+    );
     assert!(
         matches!(&granted[..], [AuthChange::TokenGranted { user, token: told, .. }] if user == "reader" && *told == token)
     );
     let password = Bytes::new();
-    let revoked = [AuthChange::TokensRevoked { user: "reader".to_owned() }];
-    assert_eq!(told(&mut rig, AuthCommand::UserChangePassword { name: "reader".to_owned(), password }), revoked);
+    let revoked = [AuthChange::TokensRevoked {
+        user: "reader".to_owned(),
+    }];
+    assert_eq!(
+        told(
+            &mut rig,
+            AuthCommand::UserChangePassword {
+                name: "reader".to_owned(),
+                password
+            }
+        ),
+        revoked
+    );
     // The password was checked before it changed.
-    let late = AuthCommand::GrantToken { user: "reader".to_owned(), token, auth_revision: root.auth_revision };
+    let late = AuthCommand::GrantToken {
+        user: "reader".to_owned(),
+        token,
+        auth_revision: root.auth_revision,
+    };
     assert_eq!(told(&mut rig, late), []);
-    assert_eq!(told(&mut rig, AuthCommand::UserDelete { name: "reader".to_owned() }), revoked);
-    assert_eq!(told(&mut rig, AuthCommand::Disable), [AuthChange::AllTokensRevoked]);
+    assert_eq!(
+        told(
+            &mut rig,
+            AuthCommand::UserDelete {
+                name: "reader".to_owned()
+            }
+        ),
+        revoked
+    );
+    assert_eq!(
+        told(&mut rig, AuthCommand::Disable),
+        [AuthChange::AllTokensRevoked]
+    );
     assert_eq!(told(&mut rig, AuthCommand::Disable), []);
 }
 
 #[test]
 fn a_user_without_a_password_does_not_get_one() {
     let mut rig = Rig::in_memory();
-    rig.ok(auth(AuthCommand::UserAdd { name: "cn".to_owned(), password: None }));
-    rig.ok(auth(AuthCommand::UserChangePassword { name: "cn".to_owned(), password: bytes("hash") }));
+    rig.ok(auth(AuthCommand::UserAdd {
+        name: "cn".to_owned(),
+        password: None,
+    }));
+    rig.ok(auth(AuthCommand::UserChangePassword {
+        name: "cn".to_owned(),
+        password: bytes("hash"),
+    }));
     assert_eq!(rig.reader().auth().user("cn").unwrap().password(), None);
 }

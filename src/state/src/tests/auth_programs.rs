@@ -1,12 +1,12 @@
-//! Random changes of users and roles, and random requests, on the machine and on a reference that lists keys instead of
-//! ranges.
+//! Random changes of users and roles, and random requests, on the machine and on a reference that
+//! lists keys instead of ranges.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use model::{
-    Access, AuthCommand, Command, DeleteRequest, Identity, KeyRange, Op, Permission, PutRequest, ROOT, RangeRequest,
-    Rejection, TxnRequest,
+    Access, AuthCommand, Command, DeleteRequest, Identity, KeyRange, Op, Permission, PutRequest,
+    ROOT, RangeRequest, Rejection, TxnRequest,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -17,7 +17,8 @@ const USERS: [&str; 3] = [ROOT, "u", "v"];
 const ROLES: [&str; 3] = [ROOT, "r", "s"];
 const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
-/// Keys between those of the list above. Each represents all keys between two neighbours, the last one all later keys.
+/// Keys between those of the list above. Each represents all keys between two neighbours, the last
+/// one all later keys.
 const BETWEEN: [&str; 6] = ["a+", "b+", "c+", "d+", "e+", "f+"];
 
 #[derive(Clone, Debug)]
@@ -38,61 +39,106 @@ struct Reference {
 }
 
 fn keys_of(range: &KeyRange) -> BTreeSet<&'static str> {
-    KEYS.into_iter().chain(BETWEEN).filter(|key| range.contains(key.as_bytes())).collect()
+    KEYS.into_iter()
+        .chain(BETWEEN)
+        .filter(|key| range.contains(key.as_bytes()))
+        .collect()
 }
 
 impl Reference {
     fn allowed(&self, user: &str, wanted: Access) -> BTreeSet<&'static str> {
-        let roles = self.users[user].iter().filter_map(|role| self.roles.get(role));
-        let granted = roles.flatten().filter(|(_, access)| **access == wanted || **access == Access::ReadWrite);
-        granted.flat_map(|((key, end), _)| keys_of(&KeyRange::from_wire(key.clone(), end.clone()))).collect()
+        let roles = self.users[user]
+            .iter()
+            .filter_map(|role| self.roles.get(role));
+        let granted = roles
+            .flatten()
+            .filter(|(_, access)| **access == wanted || **access == Access::ReadWrite);
+        granted
+            .flat_map(|((key, end), _)| keys_of(&KeyRange::from_wire(key.clone(), end.clone())))
+            .collect()
     }
 
     fn touch(&self, user: &str, access: Access, range: &KeyRange) -> Result<(), Rejection> {
         if !self.enabled {
             return Ok(());
         }
-        let Some(roles) = self.users.get(user) else { return Err(Rejection::PermissionDenied) };
+        let Some(roles) = self.users.get(user) else {
+            return Err(Rejection::PermissionDenied);
+        };
         let is_fine = roles.contains(ROOT) || keys_of(range).is_subset(&self.allowed(user, access));
-        if is_fine { Ok(()) } else { Err(Rejection::PermissionDenied) }
+        if is_fine {
+            Ok(())
+        } else {
+            Err(Rejection::PermissionDenied)
+        }
     }
 
     fn put(&self, user: &str, put: &PutRequest) -> Result<(), Rejection> {
         let range = KeyRange::Single(put.key.clone());
         self.touch(user, Access::Write, &range)?;
-        if put.prev_kv { self.touch(user, Access::Read, &range) } else { Ok(()) }
+        if put.prev_kv {
+            self.touch(user, Access::Read, &range)
+        } else {
+            Ok(())
+        }
     }
 
     fn delete(&self, user: &str, delete: &DeleteRequest) -> Result<(), Rejection> {
         self.touch(user, Access::Write, &delete.range)?;
-        if delete.prev_kv { self.touch(user, Access::Read, &delete.range) } else { Ok(()) }
+        if delete.prev_kv {
+            self.touch(user, Access::Read, &delete.range)
+        } else {
+            Ok(())
+        }
     }
 
     fn txn(&self, user: &str, txn: &TxnRequest) -> Result<(), Rejection> {
-        txn.success.iter().chain(&txn.failure).try_for_each(|op| match op {
-            Op::Range(range) => self.touch(user, Access::Read, &range.range),
-            Op::Put(put) => self.put(user, put),
-            Op::Delete(delete) => self.delete(user, delete),
-            Op::Txn(inner) => self.txn(user, inner),
-        })
+        txn.success
+            .iter()
+            .chain(&txn.failure)
+            .try_for_each(|op| match op {
+                Op::Range(range) => self.touch(user, Access::Read, &range.range),
+                Op::Put(put) => self.put(user, put),
+                Op::Delete(delete) => self.delete(user, delete),
+                Op::Txn(inner) => self.txn(user, inner),
+            })
     }
 
     fn change(&mut self, user: &str, command: &AuthCommand) -> Result<(), Rejection> {
-        if self.enabled && !self.users.get(user).is_some_and(|roles| roles.contains(ROOT)) {
+        if self.enabled
+            && !self
+                .users
+                .get(user)
+                .is_some_and(|roles| roles.contains(ROOT))
+        {
             return Err(Rejection::PermissionDenied);
         }
-        let locked = |lost: bool| if self.enabled && lost { Err(Rejection::InvalidAuthManagement) } else { Ok(()) };
+        let locked = |lost: bool| {
+            if self.enabled && lost {
+                Err(Rejection::InvalidAuthManagement)
+            } else {
+                Ok(())
+            }
+        };
         match command {
             AuthCommand::Enable if self.enabled => return Ok(()),
             AuthCommand::Enable => {
                 let root = self.users.get(ROOT).ok_or(Rejection::RootUserNotExist)?;
                 self.enabled = root.contains(ROOT);
-                return if self.enabled { Ok(()) } else { Err(Rejection::RootRoleNotGranted) };
+                return if self.enabled {
+                    Ok(())
+                } else {
+                    Err(Rejection::RootRoleNotGranted)
+                };
             }
             AuthCommand::Disable if !self.enabled => return Ok(()),
             AuthCommand::Disable => self.enabled = false,
-            AuthCommand::UserAdd { name, .. } if self.users.contains_key(name) => return Err(Rejection::UserExists),
-            AuthCommand::UserAdd { name, .. } => drop(self.users.insert(name.clone(), BTreeSet::new())),
+            AuthCommand::UserAdd { name, .. } if self.users.contains_key(name) => {
+                return Err(Rejection::UserExists);
+            }
+            AuthCommand::UserAdd { name, .. } => {
+                drop(self.users.insert(name.clone(), BTreeSet::new()))
+            }
             AuthCommand::UserDelete { name } => {
                 locked(name == ROOT)?;
                 self.users.remove(name).ok_or(Rejection::UserNotFound)?;
@@ -113,7 +159,9 @@ impl Reference {
                     return Err(Rejection::RoleNotGranted);
                 }
             }
-            AuthCommand::RoleAdd { name } if self.roles.contains_key(name) => return Err(Rejection::RoleExists),
+            AuthCommand::RoleAdd { name } if self.roles.contains_key(name) => {
+                return Err(Rejection::RoleExists);
+            }
             AuthCommand::RoleAdd { name } => drop(self.roles.insert(name.clone(), BTreeMap::new())),
             AuthCommand::RoleDelete { name } => {
                 locked(name == ROOT)?;
@@ -122,7 +170,10 @@ impl Reference {
                     roles.remove(name);
                 });
             }
-            AuthCommand::RoleGrantPermission { role, permission: Permission { access, range } } => {
+            AuthCommand::RoleGrantPermission {
+                role,
+                permission: Permission { access, range },
+            } => {
                 let role = self.roles.get_mut(role).ok_or(Rejection::RoleNotFound)?;
                 role.insert((range.start().clone(), range.range_end()), *access);
             }
@@ -131,7 +182,9 @@ impl Reference {
                 let place = (range.start().clone(), range.range_end());
                 role.remove(&place).ok_or(Rejection::PermissionNotGranted)?;
             }
-            AuthCommand::UserChangePassword { .. } | AuthCommand::GrantToken { .. } => unreachable!("not in programs"),
+            AuthCommand::UserChangePassword { .. } | AuthCommand::GrantToken { .. } => {
+                unreachable!("not in programs")
+            }
         }
         self.changes += 1;
         Ok(())
@@ -158,7 +211,11 @@ fn range() -> impl Strategy<Value = KeyRange> {
 fn change() -> impl Strategy<Value = AuthCommand> {
     let user = || one_of(USERS).prop_map(str::to_owned);
     let role = || one_of(ROLES).prop_map(str::to_owned);
-    let access = prop_oneof![Just(Access::Read), Just(Access::Write), Just(Access::ReadWrite)];
+    let access = prop_oneof![
+        Just(Access::Read),
+        Just(Access::Write),
+        Just(Access::ReadWrite)
+    ];
     prop_oneof![
         1 => Just(AuthCommand::Enable),
         1 => Just(AuthCommand::Disable),
@@ -195,7 +252,10 @@ fn txn() -> impl Strategy<Value = TxnRequest> {
         delete().prop_map(Op::Delete),
     ];
     (op.clone(), op).prop_map(|(read, other)| TxnRequest {
-        success: vec![Op::Txn(TxnRequest { failure: vec![read], ..TxnRequest::default() })],
+        success: vec![Op::Txn(TxnRequest {
+            failure: vec![read],
+            ..TxnRequest::default()
+        })],
         failure: vec![other],
         ..TxnRequest::default()
     })
@@ -215,10 +275,23 @@ fn step() -> impl Strategy<Value = Step> {
 fn beginning() -> Vec<Step> {
     let root = || ROOT.to_owned();
     let names = |names: [&'static str; 3]| names.into_iter().map(str::to_owned);
-    let users = names(USERS).map(|name| AuthCommand::UserAdd { name, password: None });
+    let users = names(USERS).map(|name| AuthCommand::UserAdd {
+        name,
+        password: None,
+    });
     let roles = names(ROLES).map(|name| AuthCommand::RoleAdd { name });
-    let rest = [AuthCommand::UserGrantRole { user: root(), role: root() }, AuthCommand::Enable];
-    users.chain(roles).chain(rest).map(|command| Step::Change(ROOT, command)).collect()
+    let rest = [
+        AuthCommand::UserGrantRole {
+            user: root(),
+            role: root(),
+        },
+        AuthCommand::Enable,
+    ];
+    users
+        .chain(roles)
+        .chain(rest)
+        .map(|command| Step::Change(ROOT, command))
+        .collect()
 }
 
 proptest! {
@@ -226,7 +299,8 @@ proptest! {
 
     #[test]
     fn machine_and_reference_agree(program in vec(step(), 1..80)) {
-        let (mut rig, mut reference) = (Rig::in_memory(), Reference::default());
+        let mut rig = Rig::in_memory();
+        let mut reference = Reference::default();
         for step in beginning().into_iter().chain(program) {
             let revision = rig.reader().auth().revision();
             let (user, command, expected) = match &step {

@@ -1,4 +1,5 @@
-//! Validation of a state that arrives in chunks: everything that differs from the sent state is refused.
+//! Validation of a state that arrives in chunks: everything that differs from the sent state is
+//! refused.
 
 use std::sync::Arc;
 
@@ -6,7 +7,10 @@ use bytes::Bytes;
 
 use super::rig::{Rig, compact, grant, log_id, put, put_leased};
 use crate::snapshot::chunk::Encoder;
-use crate::{Fault, Import, Imported, MemoryPlace, Payload, SnapshotCheck, StorePlace, StreamPosition, format};
+use crate::{
+    Fault, Import, Imported, MemoryPlace, Payload, SnapshotCheck, StorePlace, StreamPosition,
+    format,
+};
 
 /// Chunks with data on every partition.
 fn sent() -> Vec<Bytes> {
@@ -15,14 +19,27 @@ fn sent() -> Vec<Bytes> {
 
 fn full() -> Rig {
     let mut rig = Rig::in_memory();
-    rig.apply([put("a", "1"), put("a", "2"), grant(7), put_leased("b", 7), put("c", "3"), compact(3), put("c", "")]);
+    rig.apply([
+        put("a", "1"),
+        put("a", "2"),
+        grant(7),
+        put_leased("b", 7),
+        put("c", "3"),
+        compact(3),
+        put("c", ""),
+    ]);
     rig.flush();
     rig.clean();
     rig
 }
 
 fn chunks(rig: &Rig, bytes_max: usize) -> Vec<Bytes> {
-    rig.reader().export().unwrap().chunks(bytes_max).map(Result::unwrap).collect()
+    rig.reader()
+        .export()
+        .unwrap()
+        .chunks(bytes_max)
+        .map(Result::unwrap)
+        .collect()
 }
 
 fn take(chunks: &[Bytes]) -> Result<Imported, Fault> {
@@ -30,7 +47,10 @@ fn take(chunks: &[Bytes]) -> Result<Imported, Fault> {
     let mut import = Import::new(&place)?;
     for chunk in chunks {
         if let Err(fault) = import.write(chunk.clone()) {
-            assert!(import.write(chunk.clone()).is_err(), "what was refused stays refused");
+            assert!(
+                import.write(chunk.clone()).is_err(),
+                "what was refused stays refused"
+            );
             assert!(import.finish().is_err(), "and does not end well");
             return Err(fault);
         }
@@ -48,7 +68,12 @@ fn pieces_are_as_large_as_asked_for_and_hold_the_same_whatever_their_size() {
     rig.put("large", &"x".repeat(10_000));
     rig.apply((0..100).map(|key| put(&format!("k{key}"), "value")));
     rig.flush();
-    let stream = |chunks: &[Bytes]| chunks.iter().flat_map(|chunk| chunk[4..].to_vec()).collect::<Vec<u8>>();
+    let stream = |chunks: &[Bytes]| {
+        chunks
+            .iter()
+            .flat_map(|chunk| chunk[4..].to_vec())
+            .collect::<Vec<u8>>()
+    };
     let whole = chunks(&rig, usize::MAX);
     assert_eq!(whole.len(), 1);
     for bytes_max in [5, 6, 64, 1_000, 20_000] {
@@ -67,9 +92,18 @@ fn later_changes_of_a_flush_in_progress_are_omitted() {
     let before = chunks(&rig, usize::MAX);
     let later = rig.reader().revision().next();
     let version = format::history_key(b"a", later);
-    let event = format::log_key(format::Position { revision: later, sub: 0 });
+    let event = format::log_key(format::Position {
+        revision: later,
+        sub: 0,
+    });
     let storage = rig.place.open().unwrap();
-    storage.ingest(&mut [version, event].map(|key| (key, Some(Bytes::new()))).into_iter()).unwrap();
+    storage
+        .ingest(
+            &mut [version, event]
+                .map(|key| (key, Some(Bytes::new())))
+                .into_iter(),
+        )
+        .unwrap();
     assert_eq!(chunks(&rig, usize::MAX), before);
 }
 
@@ -85,12 +119,16 @@ fn the_rest_can_come_from_any_position_in_pieces_of_another_size() {
         for bytes_max in [5, 48, 1_000] {
             let place: Arc<dyn StorePlace> = Arc::new(MemoryPlace::new());
             let mut import = Import::new(&place).unwrap();
-            all[..arrived].iter().for_each(|chunk| import.write(chunk.clone()).unwrap());
+            all[..arrived]
+                .iter()
+                .for_each(|chunk| import.write(chunk.clone()).unwrap());
             let position = import.position().unwrap();
             for chunk in export.chunks_after(&position, bytes_max) {
                 import.write(chunk.unwrap()).unwrap();
             }
-            let imported = import.finish().unwrap_or_else(|fault| panic!("after {arrived} chunks: {fault}"));
+            let imported = import
+                .finish()
+                .unwrap_or_else(|fault| panic!("after {arrived} chunks: {fault}"));
             assert_eq!(imported.applied(), take(&all).unwrap().applied());
         }
     }
@@ -105,14 +143,30 @@ fn the_rest_from_an_impossible_position_is_refused() {
     import.write(all[0].clone()).unwrap();
     let position = import.position().unwrap();
     for part_bytes in [position.part_bytes + 1, u64::MAX] {
-        let wrong = StreamPosition { part_bytes, ..position.clone() };
-        let rest: Vec<_> = rig.reader().export().unwrap().chunks_after(&wrong, 32).map(Result::unwrap).collect();
+        let wrong = StreamPosition {
+            part_bytes,
+            ..position.clone()
+        };
+        let rest: Vec<_> = rig
+            .reader()
+            .export()
+            .unwrap()
+            .chunks_after(&wrong, 32)
+            .map(Result::unwrap)
+            .collect();
         let mut refused = Import::new(&place).unwrap();
         refused.write(all[0].clone()).unwrap();
-        assert!(rest.into_iter().any(|chunk| refused.write(chunk).is_err()) || refused.finish().is_err());
+        assert!(
+            rest.into_iter().any(|chunk| refused.write(chunk).is_err())
+                || refused.finish().is_err()
+        );
     }
     assert!(import.write(all[2].clone()).is_err());
-    assert_eq!(import.position(), None, "there is no going on after a refusal");
+    assert_eq!(
+        import.position(),
+        None,
+        "there is no going on after a refusal"
+    );
 }
 
 #[test]
@@ -172,7 +226,9 @@ fn pieces_that_are_missing_or_too_many_or_out_of_order_are_refused() {
 /// One chunk with these records, as a faulty member could send it.
 fn forged(records: &[(&[u8], &[u8])], end: impl FnOnce(&mut Encoder)) -> Bytes {
     let mut encoder = Encoder::default();
-    records.iter().for_each(|(key, value)| encoder.push(key, value).unwrap());
+    records
+        .iter()
+        .for_each(|(key, value)| encoder.push(key, value).unwrap());
     end(&mut encoder);
     encoder.cut(usize::MAX).unwrap()
 }
@@ -184,13 +240,25 @@ fn impossible_records_are_refused_despite_a_valid_checksum() {
     assert!(take(&head).is_ok(), "an empty state is one");
     let refused = |records: &[(&[u8], &[u8])]| take(&[forged(records, Encoder::end)]).unwrap_err();
     assert!(matches!(refused(&[]), Fault::Damaged("no head")));
-    assert!(matches!(refused(&[(&[0], &mark)]), Fault::Damaged("no head")));
+    assert!(matches!(
+        refused(&[(&[0], &mark)]),
+        Fault::Damaged("no head")
+    ));
     assert!(matches!(refused(&[(&[1], &mark)]), Fault::ForeignData));
     assert!(matches!(refused(&[(&[0], b"another")]), Fault::ForeignData));
-    assert!(matches!(refused(&[(&[0], &mark), (&[1], b"later")]), Fault::UnsupportedLevel(_)));
-    assert!(matches!(refused(&[(&[0], &mark), (&[1], b"cut")]), Fault::Damaged("head")));
+    assert!(matches!(
+        refused(&[(&[0], &mark), (&[1], b"later")]),
+        Fault::UnsupportedLevel(_)
+    ));
+    assert!(matches!(
+        refused(&[(&[0], &mark), (&[1], b"cut")]),
+        Fault::Damaged("head")
+    ));
     let attachment = format::attachment_key(model::LeaseId::new(3), b"key");
-    assert!(matches!(refused(&[(&[0], &mark), (&attachment, b"")]), Fault::Damaged(_)));
+    assert!(matches!(
+        refused(&[(&[0], &mark), (&attachment, b"")]),
+        Fault::Damaged(_)
+    ));
     for [one, other] in [[[5], [5]], [[6], [5]]] {
         let unsorted = [(&[0][..], &mark[..]), (&one, b""), (&other, b"")];
         assert!(matches!(refused(&unsorted), Fault::MalformedChunk(_)));
@@ -202,12 +270,18 @@ fn an_end_that_does_not_fit_is_refused_although_its_checksum_holds() {
     let records: [(&[u8], &[u8]); 1] = [(&[0], &format::MAGIC)];
     assert!(is_malformed(&[forged(&records, |_| {})]), "no end");
     let twice = |encoder: &mut Encoder| [(); 2].iter().for_each(|()| encoder.end());
-    assert!(is_malformed(&[forged(&records, twice)]), "more after the end");
+    assert!(
+        is_malformed(&[forged(&records, twice)]),
+        "more after the end"
+    );
     let late = |encoder: &mut Encoder| {
         encoder.end();
         encoder.push(b"\x05", b"").unwrap();
     };
-    assert!(is_malformed(&[forged(&records, late)]), "a record after the end");
+    assert!(
+        is_malformed(&[forged(&records, late)]),
+        "a record after the end"
+    );
     // An end with a count that is one too high.
     let mut other = forged(&[], Encoder::end).to_vec();
     *other.last_mut().unwrap() = 1;
@@ -236,14 +310,23 @@ fn a_refused_state_is_never_visible() {
 fn the_membership_comes_along() {
     for mut rig in Rig::both() {
         let membership = Bytes::from_static(b"voters");
-        let change = crate::Entry { log_id: log_id(0), payload: Payload::Membership(membership.clone()) };
+        let change = crate::Entry {
+            log_id: log_id(0),
+            payload: Payload::Membership(membership.clone()),
+        };
         rig.machine().apply(vec![change]).unwrap();
         rig.flush();
         let export = rig.machine().export().unwrap();
-        assert_eq!((export.applied(), export.membership()), (Some(log_id(0)), membership.clone()));
+        assert_eq!(
+            (export.applied(), export.membership()),
+            (Some(log_id(0)), membership.clone())
+        );
         let mut other = Rig::in_memory();
         let imported = other.import(export.chunks(50));
-        assert_eq!((imported.applied(), imported.membership()), (Some(log_id(0)), membership.clone()));
+        assert_eq!(
+            (imported.applied(), imported.membership()),
+            (Some(log_id(0)), membership.clone())
+        );
         other.machine().install(imported).unwrap();
         assert_eq!(other.machine().applied(), (Some(log_id(0)), membership));
     }
@@ -255,24 +338,42 @@ fn another_membership_takes_the_place_of_the_one_that_comes_in() {
     without.put("a", "1");
     without.flush();
     let mut with = Rig::in_memory();
-    let change = crate::Entry { log_id: log_id(0), payload: Payload::Membership(Bytes::from_static(b"theirs")) };
+    let change = crate::Entry {
+        log_id: log_id(0),
+        payload: Payload::Membership(Bytes::from_static(b"theirs")),
+    };
     with.machine().apply(vec![change]).unwrap();
     with.flush();
     for (rig, found) in [(&without, ""), (&with, "theirs")] {
         let place: Arc<dyn StorePlace> = Arc::new(MemoryPlace::new());
         assert_eq!(take(&chunks(rig, 32)).unwrap().membership(), found);
-        let mut import = Import::new(&place).unwrap().with_membership(Bytes::from_static(b"ours"));
-        chunks(rig, 32).into_iter().for_each(|chunk| import.write(chunk).unwrap());
+        let mut import = Import::new(&place)
+            .unwrap()
+            .with_membership(Bytes::from_static(b"ours"));
+        chunks(rig, 32)
+            .into_iter()
+            .for_each(|chunk| import.write(chunk).unwrap());
         let imported = import.finish().unwrap();
         assert_eq!(imported.membership(), "ours");
         let mut machine = crate::Machine::open(place.clone(), crate::Options::default()).unwrap();
-        assert!(matches!(machine.install(imported), Err(Fault::Superseded)), "opening gives up what was staged");
-        let mut import = Import::new(&place).unwrap().with_membership(Bytes::from_static(b"ours"));
-        chunks(rig, 32).into_iter().for_each(|chunk| import.write(chunk).unwrap());
+        assert!(
+            matches!(machine.install(imported), Err(Fault::Superseded)),
+            "opening gives up what was staged"
+        );
+        let mut import = Import::new(&place)
+            .unwrap()
+            .with_membership(Bytes::from_static(b"ours"));
+        chunks(rig, 32)
+            .into_iter()
+            .for_each(|chunk| import.write(chunk).unwrap());
         machine.install(import.finish().unwrap()).unwrap();
         drop(machine);
         let machine = crate::Machine::open(place, crate::Options::default()).unwrap();
-        assert_eq!(machine.applied(), (rig.reader().applied(), Bytes::from_static(b"ours")), "and it is stored");
+        assert_eq!(
+            machine.applied(),
+            (rig.reader().applied(), Bytes::from_static(b"ours")),
+            "and it is stored"
+        );
     }
 }
 
@@ -287,6 +388,12 @@ fn a_validation_accepts_and_refuses_the_same_as_an_import() {
     let found = survey(&chunks).unwrap();
     assert_eq!(found.applied, take(&chunks).unwrap().applied());
     assert_eq!((found.keys, found.compact_revision.get()), (3, 3));
-    assert!(matches!(survey(&chunks[1..]), Err(Fault::MalformedChunk(_))));
-    assert!(matches!(survey(&chunks[..chunks.len() - 1]), Err(Fault::MalformedChunk(_))));
+    assert!(matches!(
+        survey(&chunks[1..]),
+        Err(Fault::MalformedChunk(_))
+    ));
+    assert!(matches!(
+        survey(&chunks[..chunks.len() - 1]),
+        Err(Fault::MalformedChunk(_))
+    ));
 }

@@ -6,7 +6,11 @@ use super::rig::{Rig, bytes};
 use crate::facts::FactTable;
 
 fn facts(rig: &Rig) -> Vec<(Bytes, Bytes)> {
-    rig.reader().facts().under(b"").map(|(name, value)| (name.clone(), value.clone())).collect()
+    rig.reader()
+        .facts()
+        .under(b"")
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect()
 }
 
 fn set(rig: &mut Rig, name: &str, value: &str) {
@@ -25,7 +29,8 @@ fn facts_are_seen_with_the_group_and_kept_by_the_flush() {
         assert_eq!(rig.reader().facts().get(b"a/1"), Some(&bytes("one")));
         assert_eq!(rig.reader().facts().under(b"a/").count(), 2);
         assert_eq!(before.get(b"a/1"), None, "what was taken does not change");
-        let (hash, known) = (rig.reader().hash().unwrap(), facts(&rig));
+        let hash = rig.reader().hash().unwrap();
+        let known = facts(&rig);
         rig.flush();
         rig.crash();
         assert_eq!((rig.reader().hash().unwrap(), facts(&rig)), (hash, known));
@@ -55,7 +60,10 @@ fn the_log_restores_unflushed_facts() {
 
 #[test]
 fn facts_travel_and_those_of_the_old_state_go() {
-    for [mut sender, mut rig] in [[Rig::on_disk(), Rig::in_memory()], [Rig::in_memory(), Rig::on_disk()]] {
+    for [mut sender, mut rig] in [
+        [Rig::on_disk(), Rig::in_memory()],
+        [Rig::in_memory(), Rig::on_disk()],
+    ] {
         set(&mut sender, "a", "sent");
         sender.put("k", "v");
         sender.put("k", "w");
@@ -65,7 +73,10 @@ fn facts_travel_and_those_of_the_old_state_go() {
         rig.put("k", "v");
         rig.take_over(&sender);
         assert_eq!(facts(&rig), [(bytes("a"), bytes("sent"))]);
-        assert_eq!(rig.reader().hash().unwrap(), sender.reader().hash().unwrap());
+        assert_eq!(
+            rig.reader().hash().unwrap(),
+            sender.reader().hash().unwrap()
+        );
         rig.restart();
         assert_eq!(facts(&rig), [(bytes("a"), bytes("sent"))]);
     }

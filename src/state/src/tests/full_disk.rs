@@ -7,7 +7,8 @@ use super::rig::{Rig, delete};
 use crate::flush::SPARE_BYTES;
 use crate::{MemoryStorage, Storage};
 
-/// A delete frees space, so the estimate for one delete of many keys is below that for as many puts.
+/// A delete frees space, so the estimate for one delete of many keys is below that for as many
+/// puts.
 #[test]
 fn k28_a_delete_of_many_keys_is_flushed_if_it_fits() {
     let storage = Arc::new(MemoryStorage::new());

@@ -1,22 +1,24 @@
-//! Permissions of the subjects of access tokens: those of the token, and only for sessions of their own.
+//! Permissions of the subjects of access tokens: those of the token, and only for sessions of their
+//! own.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{
-    Command, Compare, CompareResult, Grant, Identity, LeaseId, Op, Operand, PutRequest, RangeRequest, Rejection,
-    Revision, Right, RightSet, TxnRequest,
+    Command, Compare, CompareResult, Grant, Identity, LeaseId, Op, Operand, PutRequest,
+    RangeRequest, Rejection, Revision, Right, RightSet, TxnRequest,
 };
 use recipes::config::{EditDraft, Write};
 use recipes::sync::{Arrive, Increment, Nominate};
 use recipes::{
-    Amend, Amendment, Campaign, Enqueue, GiveUp, GiveUpExtent, Notice, Notify, OpenSession, Proclaim, Release, Session,
-    SessionRecord, contender_key,
+    Amend, Amendment, Campaign, Enqueue, GiveUp, GiveUpExtent, Notice, Notify, OpenSession,
+    Proclaim, Release, Session, SessionRecord, contender_key,
 };
 
 use super::auth::{add_role, add_user, allow, grant_role};
 use super::rig::{
-    Rig, bytes, delete, delete_request, grant, lock, put, put_leased, put_request, read, revoke, span, txn,
+    Rig, bytes, delete, delete_request, grant, lock, put, put_leased, put_request, read, revoke,
+    span, txn,
 };
 use crate::Outcome;
 
@@ -33,14 +35,29 @@ pub(super) fn subject(name: &str, rights: &[Right], prefix: &str) -> Identity {
 }
 
 /// A subject that may read and write the keys with these prefixes.
-pub(super) fn writer_of(name: &str, prefixes: impl IntoIterator<Item = impl AsRef<str>>) -> Identity {
-    let parts = prefixes.into_iter().map(|prefix| (RightSet::of(&[Right::Read, Right::Write]), bytes(prefix.as_ref())));
-    Identity::of_subject(format!("https://issuer#{name}"), Arc::new(Grant::new(parts.collect()).unwrap()))
+pub(super) fn writer_of(
+    name: &str,
+    prefixes: impl IntoIterator<Item = impl AsRef<str>>,
+) -> Identity {
+    let parts = prefixes.into_iter().map(|prefix| {
+        (
+            RightSet::of(&[Right::Read, Right::Write]),
+            bytes(prefix.as_ref()),
+        )
+    });
+    Identity::of_subject(
+        format!("https://issuer#{name}"),
+        Arc::new(Grant::new(parts.collect()).unwrap()),
+    )
 }
 
 pub(super) fn secured() -> Rig {
     let mut rig = Rig::in_memory();
-    for command in [add_user("root"), grant_role("root", "root"), model::AuthCommand::Enable] {
+    for command in [
+        add_user("root"),
+        grant_role("root", "root"),
+        model::AuthCommand::Enable,
+    ] {
         rig.ok(Command::Auth(command));
     }
     rig
@@ -52,8 +69,15 @@ fn recipe(command: &recipes::Command) -> Command {
 
 fn new_session(lease: i64) -> Session {
     let lease = LeaseId::new(lease);
-    let record = SessionRecord { key: contender_key(&bytes("/pay/_sessions/"), lease), value: Bytes::new() };
-    Session::New(OpenSession { lease, ttl: 60, record: Some(record) })
+    let record = SessionRecord {
+        key: contender_key(&bytes("/pay/_sessions/"), lease),
+        value: Bytes::new(),
+    };
+    Session::New(OpenSession {
+        lease,
+        ttl: 60,
+        record: Some(record),
+    })
 }
 
 fn acquire(session: Session) -> Command {
@@ -74,20 +98,39 @@ fn ok(rig: &mut Rig, who: &Identity, command: Command) -> Outcome {
 fn denied(rig: &mut Rig, who: &Identity, command: Command) {
     let revision = rig.reader().revision();
     let result = rig.reply_to(who.clone(), command.clone()).result;
-    assert_eq!(result, Err(Rejection::PermissionDenied), "{}: {command:?}", who.user);
-    assert_eq!(rig.reader().revision(), revision, "what is refused changes nothing");
+    assert_eq!(
+        result,
+        Err(Rejection::PermissionDenied),
+        "{}: {command:?}",
+        who.user
+    );
+    assert_eq!(
+        rig.reader().revision(),
+        revision,
+        "what is refused changes nothing"
+    );
 }
 
 /// The purpose of the right to take part: its owner can join a line without being able to clear it.
 #[test]
 fn the_right_to_take_a_lock_is_no_right_to_take_it_from_others() {
     let mut rig = secured();
-    let (a, b) = (member("a"), member("b"));
+    let a = member("a");
+    let b = member("b");
     ok(&mut rig, &a, acquire(new_session(1)));
     ok(&mut rig, &b, acquire(new_session(2)));
     let key = contender_key(&bytes(LOCK), LeaseId::new(1));
-    let notice = Notice { key: bytes("/pay/_notices/1"), value: bytes("released?") };
-    let give_up = |extent| recipe(&recipes::Command::GiveUp(GiveUp { record: key.clone(), token: None, extent }));
+    let notice = Notice {
+        key: bytes("/pay/_notices/1"),
+        value: bytes("released?"),
+    };
+    let give_up = |extent| {
+        recipe(&recipes::Command::GiveUp(GiveUp {
+            record: key.clone(),
+            token: None,
+            extent,
+        }))
+    };
     for command in [
         release(1),
         give_up(GiveUpExtent::Whole),
@@ -100,7 +143,11 @@ fn the_right_to_take_a_lock_is_no_right_to_take_it_from_others() {
     ] {
         denied(&mut rig, &b, command);
     }
-    let tell = Notify { record: key, token: None, notice };
+    let tell = Notify {
+        record: key,
+        token: None,
+        notice,
+    };
     ok(&mut rig, &b, recipe(&recipes::Command::Notify(tell)));
     ok(&mut rig, &a, acquire(Session::Existing(LeaseId::new(1))));
     ok(&mut rig, &a, release(1));
@@ -112,7 +159,8 @@ fn the_right_to_take_a_lock_is_no_right_to_take_it_from_others() {
 #[test]
 fn a_session_without_keys_is_its_owners_alone() {
     let mut rig = secured();
-    let (a, b) = (member("a"), subject("b", &[Right::Read, Right::Write], "/pay/"));
+    let a = member("a");
+    let b = subject("b", &[Right::Read, Right::Write], "/pay/");
     ok(&mut rig, &a, grant(1));
     denied(&mut rig, &b, revoke(1));
     denied(&mut rig, &b, put_leased("/pay/x", 1));
@@ -125,11 +173,22 @@ fn a_session_without_keys_is_its_owners_alone() {
 fn only_the_leader_proclaims() {
     let mut rig = secured();
     let prefix = bytes("/pay/elections/shard/");
-    let (a, b) = (member("a"), member("b"));
-    let campaign = Campaign { prefix: prefix.clone(), session: new_session(1), value: bytes("a"), about: None };
+    let a = member("a");
+    let b = member("b");
+    let campaign = Campaign {
+        prefix: prefix.clone(),
+        session: new_session(1),
+        value: bytes("a"),
+        about: None,
+    };
     ok(&mut rig, &a, recipe(&recipes::Command::Campaign(campaign)));
     let term: Revision = rig.reader().revision();
-    let proclaim = recipe(&recipes::Command::Proclaim(Proclaim { prefix, term, value: bytes("b"), about: None }));
+    let proclaim = recipe(&recipes::Command::Proclaim(Proclaim {
+        prefix,
+        term,
+        value: bytes("b"),
+        about: None,
+    }));
     denied(&mut rig, &b, proclaim.clone());
     ok(&mut rig, &a, proclaim);
 }
@@ -139,23 +198,43 @@ fn only_the_leader_proclaims() {
 fn the_last_to_arrive_lets_all_others_go() {
     let mut rig = secured();
     let arrive = |session| {
-        let arrive = Arrive { prefix: bytes("/pay/cyclic-barriers/b/"), session, parties: 2, generation: None };
+        let arrive = Arrive {
+            prefix: bytes("/pay/cyclic-barriers/b/"),
+            session,
+            parties: 2,
+            generation: None,
+        };
         recipe(&recipes::Command::Arrive(arrive))
     };
     ok(&mut rig, &member("a"), arrive(new_session(1)));
     ok(&mut rig, &member("b"), arrive(new_session(2)));
-    let parties =
-        rig.reader().range(&super::rig::read("/pay/cyclic-barriers/b/parties/", "/pay/cyclic-barriers/b/parties0"));
+    let parties = rig.reader().range(&super::rig::read(
+        "/pay/cyclic-barriers/b/parties/",
+        "/pay/cyclic-barriers/b/parties0",
+    ));
     assert_eq!(parties.unwrap().count, 0, "it tripped");
 }
 
 #[test]
 fn each_recipe_has_its_right() {
     let mut rig = secured();
-    let write = Write { key: bytes("items/a"), value: Some(bytes("1")) };
-    let edit = EditDraft { set: bytes("/pay/config/a/b/"), writes: vec![write], conditions: Vec::new(), draft: None };
+    let write = Write {
+        key: bytes("items/a"),
+        value: Some(bytes("1")),
+    };
+    let edit = EditDraft {
+        set: bytes("/pay/config/a/b/"),
+        writes: vec![write],
+        conditions: Vec::new(),
+        draft: None,
+    };
     let edit = recipe(&recipes::Command::EditDraft(edit));
-    let increment = Increment { key: bytes("/pay/counters/c"), by: 1, min: None, max: None };
+    let increment = Increment {
+        key: bytes("/pay/counters/c"),
+        by: 1,
+        min: None,
+        max: None,
+    };
     let increment = recipe(&recipes::Command::Increment(increment));
     let editor = subject("editor", &[Right::Read, Right::Edit], "/pay/");
     denied(&mut rig, &member("a"), edit.clone());
@@ -172,7 +251,10 @@ fn administration_needs_everything() {
     let mut rig = secured();
     let admin = subject("admin", &[Right::Read, Right::Write], "/");
     denied(&mut rig, &admin, super::rig::compact(2));
-    let everything = Identity::of_subject("root of another kind".to_owned(), Arc::new(Grant::everything()));
+    let everything = Identity::of_subject(
+        "root of another kind".to_owned(),
+        Arc::new(Grant::everything()),
+    );
     ok(&mut rig, &everything, put("anything", "1"));
     ok(&mut rig, &everything, super::rig::compact(2));
     ok(&mut rig, &everything, Command::Auth(add_user("x")));
@@ -189,13 +271,20 @@ fn whose_a_session_is_is_kept() {
         let nobodys = rig.reader().hash().unwrap();
         rig.flush();
         rig.restart();
-        assert_eq!((owner(&rig), rig.reader().hash().unwrap()), (who.lease_owner().into_owned(), nobodys));
+        assert_eq!(
+            (owner(&rig), rig.reader().hash().unwrap()),
+            (who.lease_owner().into_owned(), nobodys)
+        );
         let mut other = Rig::in_memory();
         other.take_over(&rig);
         assert_eq!(owner(&other), who.lease_owner());
         let mut unowned = Rig::in_memory();
         ok(&mut unowned, &Identity::default(), acquire(new_session(1)));
-        assert_ne!(unowned.reader().hash().unwrap(), nobodys, "members that differ in it differ");
+        assert_ne!(
+            unowned.reader().hash().unwrap(),
+            nobodys,
+            "members that differ in it differ"
+        );
     }
 }
 
@@ -203,22 +292,41 @@ fn whose_a_session_is_is_kept() {
 #[test]
 fn a_forged_answer_gives_no_access_to_the_session_of_another_tenant() {
     let mut rig = secured();
-    let (victim, forger) =
-        (subject("v", &[Right::Write], "/other/"), subject("f", &[Right::Read, Right::Write], "/pay/"));
+    let victim = subject("v", &[Right::Write], "/other/");
+    let forger = subject("f", &[Right::Read, Right::Write], "/pay/");
     ok(&mut rig, &victim, grant(7));
     let claim = |session| {
         let claim = recipes::Command::Claim(lock(LOCK, new_session(session), Enqueue::TryOnly));
-        let (record, command) = (bytes("/pay/_requests/f/1"), Some(Box::new(claim)));
-        let once =
-            recipes::Idempotent { record, fingerprint: [1; 16], lease: LeaseId::of_the_cluster(90), ttl: 60, command };
+        let record = bytes("/pay/_requests/f/1");
+        let command = Some(Box::new(claim));
+        let once = recipes::Idempotent {
+            record,
+            fingerprint: [1; 16],
+            lease: LeaseId::of_the_cluster(90),
+            ttl: 60,
+            command,
+        };
         recipe(&recipes::Command::Idempotent(once))
     };
     ok(&mut rig, &forger, claim(0x55));
     ok(&mut rig, &forger, release(0x55));
-    let answer = rig.reader().get_at(b"/pay/_requests/f/1", Revision::ZERO).unwrap().unwrap();
-    let forged: Vec<u8> = answer.value.iter().map(|byte| if *byte == 0x55 { 7 } else { *byte }).collect();
+    let answer = rig
+        .reader()
+        .get_at(b"/pay/_requests/f/1", Revision::ZERO)
+        .unwrap()
+        .unwrap();
+    let forged: Vec<u8> = answer
+        .value
+        .iter()
+        .map(|byte| if *byte == 0x55 { 7 } else { *byte })
+        .collect();
     assert_ne!(forged, answer.value);
-    let forged = PutRequest { key: answer.key, value: forged.into(), ignore_lease: true, ..PutRequest::default() };
+    let forged = PutRequest {
+        key: answer.key,
+        value: forged.into(),
+        ignore_lease: true,
+        ..PutRequest::default()
+    };
     ok(&mut rig, &Identity::cluster(), Command::Put(forged));
     ok(&mut rig, &forger, claim(0x56));
     assert!(rig.keys_of(LeaseId::new(7)).is_empty());
@@ -228,57 +336,111 @@ fn a_forged_answer_gives_no_access_to_the_session_of_another_tenant() {
 #[test]
 fn a_forged_claim_reaches_no_key_of_its_session_in_another_namespace() {
     let mut rig = secured();
-    let (victim, forger) = (subject("v", &[Right::Read, Right::Write], "/"), subject("f", &[Right::Write], "/pay/"));
+    let victim = subject("v", &[Right::Read, Right::Write], "/");
+    let forger = subject("f", &[Right::Write], "/pay/");
     ok(&mut rig, &victim, grant(7));
-    ok(&mut rig, &victim, acquire(Session::Existing(LeaseId::new(7))));
+    ok(
+        &mut rig,
+        &victim,
+        acquire(Session::Existing(LeaseId::new(7))),
+    );
     ok(&mut rig, &victim, put_leased("/private/locks/job/7", 7));
     let record = contender_key(&bytes(LOCK), LeaseId::new(7));
     let value = bytes(r#"{"keys":["/private/locks/job/7"]}"#);
     ok(
         &mut rig,
         &forger,
-        Command::Put(PutRequest { key: record.clone(), value, ignore_lease: true, ..PutRequest::default() }),
+        Command::Put(PutRequest {
+            key: record.clone(),
+            value,
+            ignore_lease: true,
+            ..PutRequest::default()
+        }),
     );
-    let give_up = GiveUp { record, token: None, extent: GiveUpExtent::Whole };
-    ok(&mut rig, &Identity::cluster(), recipe(&recipes::Command::GiveUp(give_up)));
+    let give_up = GiveUp {
+        record,
+        token: None,
+        extent: GiveUpExtent::Whole,
+    };
+    ok(
+        &mut rig,
+        &Identity::cluster(),
+        recipe(&recipes::Command::GiveUp(give_up)),
+    );
     assert_eq!(rig.keys_of(LeaseId::new(7)), ["/private/locks/job/7"]);
 }
 
-/// Members check these limits before they propose a write, but only by an estimate and by the applied state.
+/// Members check these limits before they propose a write, but only by an estimate and by the
+/// applied state.
 #[test]
 fn the_state_machine_limits_the_writes_of_users_other_than_root() {
     let mut rig = secured();
-    let (user, root) = (subject("u", &[Right::Read, Right::Write], "/pay/"), Identity::cluster());
+    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
+    let root = Identity::cluster();
     let keys = ["/pay/1", "/pay/2", "/pay/3", "/pay/4"];
     for key in keys {
         ok(&mut rig, &user, put(key, &"v".repeat(260 * 1024)));
     }
     ok(&mut rig, &user, grant(1));
-    let attach =
-        |key: &str| Command::Put(PutRequest { ignore_value: true, lease: LeaseId::new(1), ..put_request(key, "") });
+    let attach = |key: &str| {
+        Command::Put(PutRequest {
+            ignore_value: true,
+            lease: LeaseId::new(1),
+            ..put_request(key, "")
+        })
+    };
     ok(&mut rig, &user, attach(keys[0]));
-    assert_eq!(rig.reply_to(user.clone(), attach(keys[1])).result, Err(Rejection::RequestTooLarge));
+    assert_eq!(
+        rig.reply_to(user.clone(), attach(keys[1])).result,
+        Err(Rejection::RequestTooLarge)
+    );
     ok(&mut rig, &root, attach(keys[1]));
-    let names = Op::Range(RangeRequest { keys_only: true, limit: 3, ..read("/pay/", "/pay0") });
-    let all = Compare { range: span("/pay/", "/pay0"), result: CompareResult::Greater, operand: Operand::Version(0) };
+    let names = Op::Range(RangeRequest {
+        keys_only: true,
+        limit: 3,
+        ..read("/pay/", "/pay0")
+    });
+    let all = Compare {
+        range: span("/pay/", "/pay0"),
+        result: CompareResult::Greater,
+        operand: Operand::Version(0),
+    };
     let other = Op::Put(put_request("/pay/x", ""));
-    let rewrite = Op::Put(PutRequest { ignore_value: true, ..put_request(keys[2], "") });
-    let compared = TxnRequest { compares: vec![all], ..txn(vec![other.clone()]) };
-    for request in [txn(vec![rewrite, other.clone()]), txn(vec![names, other]), compared] {
-        assert_eq!(rig.reply_to(user.clone(), Command::Txn(request.clone())).result, Err(Rejection::RequestTooLarge));
+    let rewrite = Op::Put(PutRequest {
+        ignore_value: true,
+        ..put_request(keys[2], "")
+    });
+    let compared = TxnRequest {
+        compares: vec![all],
+        ..txn(vec![other.clone()])
+    };
+    for request in [
+        txn(vec![rewrite, other.clone()]),
+        txn(vec![names, other]),
+        compared,
+    ] {
+        assert_eq!(
+            rig.reply_to(user.clone(), Command::Txn(request.clone()))
+                .result,
+            Err(Rejection::RequestTooLarge)
+        );
         ok(&mut rig, &root, Command::Txn(request));
     }
 }
 
 #[test]
 fn the_state_machine_limits_one_wide_delete_of_a_user() {
-    let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
+    let mut rig = secured();
+    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     for key in ["/pay/1", "/pay/2", "/pay/3", "/pay/4"] {
         ok(&mut rig, &user, put(key, &"v".repeat(80 * 1024)));
     }
     let in_txn = Command::Txn(txn(vec![Op::Delete(delete_request("/pay/", "/pay0"))]));
     for all in [delete("/pay/", "/pay0"), in_txn] {
-        assert_eq!(rig.reply_to(user.clone(), all).result, Err(Rejection::RequestTooLarge));
+        assert_eq!(
+            rig.reply_to(user.clone(), all).result,
+            Err(Rejection::RequestTooLarge)
+        );
     }
     ok(&mut rig, &user, delete("/pay/", "/pay/4"));
 }
@@ -286,14 +448,21 @@ fn the_state_machine_limits_one_wide_delete_of_a_user() {
 #[test]
 fn a_session_needs_a_token_for_its_place_and_no_user_of_the_same_name_owns_it() {
     let mut rig = secured();
-    let (owner, elsewhere) = (member("a"), subject("a", &[Right::Read, Right::Write], "/other/"));
-    rig.reply_to(Identity::cluster(), Command::Auth(add_user(&owner.user))).result.unwrap();
+    let owner = member("a");
+    let elsewhere = subject("a", &[Right::Read, Right::Write], "/other/");
+    rig.reply_to(Identity::cluster(), Command::Auth(add_user(&owner.user)))
+        .result
+        .unwrap();
     let namesake = Identity::of_user(owner.user.clone(), rig.reader().auth().revision());
     ok(&mut rig, &owner, acquire(new_session(1)));
     ok(&mut rig, &owner, grant(2));
     denied(&mut rig, &elsewhere, revoke(1));
     denied(&mut rig, &elsewhere, put_leased("/other/x", 1));
-    let renewal = rig.reader().permit_renewal(LeaseId::new(1), &elsewhere, elsewhere.grant.as_ref().unwrap().rights());
+    let renewal = rig.reader().permit_renewal(
+        LeaseId::new(1),
+        &elsewhere,
+        elsewhere.grant.as_ref().unwrap().rights(),
+    );
     assert_eq!(renewal, Err(Rejection::PermissionDenied));
     denied(&mut rig, &namesake, revoke(2));
     for lease in [1, 2] {
@@ -304,9 +473,12 @@ fn a_session_needs_a_token_for_its_place_and_no_user_of_the_same_name_owns_it() 
 #[test]
 fn an_owner_renews_its_session_only_with_the_rights_to_all_its_own_keys() {
     let mut rig = secured();
-    let (wide, narrow) = (subject("a", &[Right::Write], "/"), subject("a", &[Right::Write], "/own/"));
+    let wide = subject("a", &[Right::Write], "/");
+    let narrow = subject("a", &[Right::Write], "/own/");
     let may_renew = |rig: &Rig, who: &Identity| {
-        rig.reader().permit_renewal(LeaseId::new(1), who, who.grant.as_ref().unwrap().rights()).is_ok()
+        rig.reader()
+            .permit_renewal(LeaseId::new(1), who, who.grant.as_ref().unwrap().rights())
+            .is_ok()
     };
     ok(&mut rig, &wide, grant(1));
     for key in ["/own/a", "/own/b"] {
@@ -314,7 +486,11 @@ fn an_owner_renews_its_session_only_with_the_rights_to_all_its_own_keys() {
         assert!(may_renew(&rig, &narrow), "{key}");
     }
     // This key holds the lock, although its end is that of a leadership.
-    ok(&mut rig, &wide, put_leased("/pay/locks/orders/priority-elections/e/leader", 1));
+    ok(
+        &mut rig,
+        &wide,
+        put_leased("/pay/locks/orders/priority-elections/e/leader", 1),
+    );
     assert!(may_renew(&rig, &wide) && !may_renew(&rig, &narrow));
     denied(&mut rig, &narrow, revoke(1));
     denied(&mut rig, &narrow, put_leased("/own/c", 1));
@@ -323,11 +499,15 @@ fn an_owner_renews_its_session_only_with_the_rights_to_all_its_own_keys() {
 /// Such a key holds the lock `/pay` of etcd's API.
 #[test]
 fn a_notice_or_a_leadership_is_exempt_only_with_the_right_to_its_cause() {
-    let election = ("/pay/priority-elections/e/leader", "/pay/priority-elections/e/candidates/1");
+    let election = (
+        "/pay/priority-elections/e/leader",
+        "/pay/priority-elections/e/candidates/1",
+    );
     for (given, cause) in [("/pay/_notices/1", "/pay/_sessions/1"), election] {
         let mut rig = secured();
         let wide = subject("a", &[Right::Write], "/");
-        let [revoked, narrow] = ["/own/", cause].map(|prefix| subject("a", &[Right::Write], prefix));
+        let [revoked, narrow] =
+            ["/own/", cause].map(|prefix| subject("a", &[Right::Write], prefix));
         ok(&mut rig, &wide, grant(1));
         ok(&mut rig, &Identity::cluster(), put_leased(given, 1));
         denied(&mut rig, &revoked, revoke(1));
@@ -343,44 +523,115 @@ fn a_notice_needs_the_right_to_the_claim_and_none_to_notices() {
     let mut rig = secured();
     ok(&mut rig, &member("a"), acquire(new_session(1)));
     let notify = |key: &str| {
-        let notice = Notice { key: bytes(key), value: bytes("please") };
-        recipe(&Notify { record: contender_key(&bytes(LOCK), LeaseId::new(1)), token: None, notice }.into())
+        let notice = Notice {
+            key: bytes(key),
+            value: bytes("please"),
+        };
+        recipe(
+            &Notify {
+                record: contender_key(&bytes(LOCK), LeaseId::new(1)),
+                token: None,
+                notice,
+            }
+            .into(),
+        )
     };
-    denied(&mut rig, &subject("b", &[Right::Read], LOCK), notify("/pay/_notices/1"));
-    for key in ["/pay/_notices/1", "/pay/_notices/2", "/shop/_notices/1", "/pay/kv/a"] {
-        ok(&mut rig, &subject("b", &[Right::Read, Right::TakePart], LOCK), notify(key));
+    denied(
+        &mut rig,
+        &subject("b", &[Right::Read], LOCK),
+        notify("/pay/_notices/1"),
+    );
+    for key in [
+        "/pay/_notices/1",
+        "/pay/_notices/2",
+        "/shop/_notices/1",
+        "/pay/kv/a",
+    ] {
+        ok(
+            &mut rig,
+            &subject("b", &[Right::Read, Right::TakePart], LOCK),
+            notify(key),
+        );
     }
-    assert_eq!(rig.keys_of(LeaseId::new(1)), ["/pay/_notices/1", "/pay/_sessions/1", "/pay/locks/orders/1"]);
-    let parts = [LOCK, "/pay/_sessions/"].map(|prefix| (RightSet::of(&[Right::Write]), bytes(prefix)));
-    let admin = Identity::of_subject("https://issuer#admin".to_owned(), Arc::new(Grant::new(parts.into()).unwrap()));
+    assert_eq!(
+        rig.keys_of(LeaseId::new(1)),
+        ["/pay/_notices/1", "/pay/_sessions/1", "/pay/locks/orders/1"]
+    );
+    let parts =
+        [LOCK, "/pay/_sessions/"].map(|prefix| (RightSet::of(&[Right::Write]), bytes(prefix)));
+    let admin = Identity::of_subject(
+        "https://issuer#admin".to_owned(),
+        Arc::new(Grant::new(parts.into()).unwrap()),
+    );
     ok(&mut rig, &admin, revoke(1));
 }
 
 #[test]
 fn a_user_who_may_report_uses_only_its_own_sessions() {
     let mut rig = secured();
-    let may_report = allow("report", model::Access::Write, "/pay/config/a/b/clients/", "");
-    for command in [add_role("report"), may_report, allow("report", model::Access::Read, "/pay/", "/pay0")] {
+    let may_report = allow(
+        "report",
+        model::Access::Write,
+        "/pay/config/a/b/clients/",
+        "",
+    );
+    for command in [
+        add_role("report"),
+        may_report,
+        allow("report", model::Access::Read, "/pay/", "/pay0"),
+    ] {
         ok(&mut rig, &Identity::cluster(), Command::Auth(command));
     }
-    for command in ["a", "b"].into_iter().flat_map(|name| [add_user(name), grant_role(name, "report")]) {
+    for command in ["a", "b"]
+        .into_iter()
+        .flat_map(|name| [add_user(name), grant_role(name, "report")])
+    {
         ok(&mut rig, &Identity::cluster(), Command::Auth(command));
     }
     let [a, b] = [("a", 1), ("b", 2)].map(|(name, session)| {
         let user = Identity::of_user(name.to_owned(), rig.reader().auth().revision());
-        let Session::New(open) = new_session(session) else { panic!("it is new") };
+        let Session::New(open) = new_session(session) else {
+            panic!("it is new")
+        };
         ok(&mut rig, &user, recipe(&open.into()));
         user
     });
-    ok(&mut rig, &Identity::cluster(), put("/pay/config/a/b/releases/0000000000000001", ""));
-    let (set, client, status) = (bytes("/pay/config/a/b/"), bytes("web"), recipes::config::AckStatus::Applied);
-    let report =
-        recipes::config::Acknowledge { set, client, lease: LeaseId::new(1), version: 1, status, value: bytes("{}") };
+    ok(
+        &mut rig,
+        &Identity::cluster(),
+        put("/pay/config/a/b/releases/0000000000000001", ""),
+    );
+    let set = bytes("/pay/config/a/b/");
+    let client = bytes("web");
+    let status = recipes::config::AckStatus::Applied;
+    let report = recipes::config::Acknowledge {
+        set,
+        client,
+        lease: LeaseId::new(1),
+        version: 1,
+        status,
+        value: bytes("{}"),
+    };
     let report = recipe(&report.into());
     ok(&mut rig, &a, report.clone());
-    assert_eq!(rig.keys_of(LeaseId::new(1)), ["/pay/_sessions/1", "/pay/config/a/b/clients/web"]);
-    let release = recipe(&Release { key: bytes("/pay/_sessions/1"), token: None }.into());
-    for command in [report, release, revoke(1), put("/pay/config/a/b/clients/web", ""), acquire(new_session(3))] {
+    assert_eq!(
+        rig.keys_of(LeaseId::new(1)),
+        ["/pay/_sessions/1", "/pay/config/a/b/clients/web"]
+    );
+    let release = recipe(
+        &Release {
+            key: bytes("/pay/_sessions/1"),
+            token: None,
+        }
+        .into(),
+    );
+    for command in [
+        report,
+        release,
+        revoke(1),
+        put("/pay/config/a/b/clients/web", ""),
+        acquire(new_session(3)),
+    ] {
         denied(&mut rig, &b, command);
     }
     ok(&mut rig, &a, revoke(1));
@@ -391,27 +642,56 @@ fn the_last_party_of_a_barrier_ends_no_lock_of_another_party() {
     let mut rig = secured();
     let arrive = |lease| {
         let prefix = bytes("/pay/cyclic-barriers/b/");
-        recipe(&Arrive { prefix, session: new_session(lease), parties: 3, generation: None }.into())
+        recipe(
+            &Arrive {
+                prefix,
+                session: new_session(lease),
+                parties: 3,
+                generation: None,
+            }
+            .into(),
+        )
     };
     ok(&mut rig, &member("a"), arrive(1));
-    ok(&mut rig, &member("a"), acquire(Session::Existing(LeaseId::new(1))));
+    ok(
+        &mut rig,
+        &member("a"),
+        acquire(Session::Existing(LeaseId::new(1))),
+    );
     ok(&mut rig, &member("b"), arrive(2));
     ok(&mut rig, &member("c"), arrive(3));
-    assert!(rig.keys_of(LeaseId::new(1)).contains(&contender_key(&bytes(LOCK), LeaseId::new(1))));
-    assert!(!rig.reader().has_lease(LeaseId::new(2)), "a session without further keys ends with the trip");
+    assert!(
+        rig.keys_of(LeaseId::new(1))
+            .contains(&contender_key(&bytes(LOCK), LeaseId::new(1)))
+    );
+    assert!(
+        !rig.reader().has_lease(LeaseId::new(2)),
+        "a session without further keys ends with the trip"
+    );
 }
 
 /// The expiry of lease 1, if it belongs to the subject with this name.
 fn expiry_for(name: &str) -> Command {
-    Command::LeaseExpire { id: LeaseId::new(1), stay: LeaseId::new(9), owner: member(name).lease_owner().into() }
+    Command::LeaseExpire {
+        id: LeaseId::new(1),
+        stay: LeaseId::new(9),
+        owner: member(name).lease_owner().into(),
+    }
 }
 
 #[test]
 fn a_late_expiry_does_not_end_the_lease_of_another_owner_with_the_same_id() {
     let mut rig = secured();
-    let session = OpenSession { lease: LeaseId::new(1), ttl: 60, record: None };
+    let session = OpenSession {
+        lease: LeaseId::new(1),
+        ttl: 60,
+        record: None,
+    };
     ok(&mut rig, &member("b"), acquire(Session::New(session)));
-    assert_eq!(rig.reply_to(Identity::cluster(), expiry_for("a")).result, Err(Rejection::LeaseNotFound));
+    assert_eq!(
+        rig.reply_to(Identity::cluster(), expiry_for("a")).result,
+        Err(Rejection::LeaseNotFound)
+    );
     assert!(!rig.keys_of(LeaseId::new(1)).is_empty());
 }
 
@@ -419,9 +699,24 @@ fn a_late_expiry_does_not_end_the_lease_of_another_owner_with_the_same_id() {
 fn a_late_grace_period_does_not_shorten_the_lease_of_another_owner_with_the_same_id() {
     let mut rig = secured();
     let id = LeaseId::new(1);
-    ok(&mut rig, &member("b"), acquire(Session::New(OpenSession { lease: id, ttl: 60, record: None })));
-    let shorten = |name: &str| Command::LeaseShorten { id, remaining: 2, owner: member(name).lease_owner().into() };
-    assert_eq!(rig.reply_to(Identity::cluster(), shorten("a")).result, Err(Rejection::LeaseNotFound));
+    ok(
+        &mut rig,
+        &member("b"),
+        acquire(Session::New(OpenSession {
+            lease: id,
+            ttl: 60,
+            record: None,
+        })),
+    );
+    let shorten = |name: &str| Command::LeaseShorten {
+        id,
+        remaining: 2,
+        owner: member(name).lease_owner().into(),
+    };
+    assert_eq!(
+        rig.reply_to(Identity::cluster(), shorten("a")).result,
+        Err(Rejection::LeaseNotFound)
+    );
     assert_eq!(rig.reader().leases(), [(id, 60, 0)]);
     ok(&mut rig, &Identity::cluster(), shorten("b"));
     assert_eq!(rig.reader().leases(), [(id, 60, 2)]);
@@ -431,8 +726,19 @@ fn a_late_grace_period_does_not_shorten_the_lease_of_another_owner_with_the_same
 fn the_owner_of_an_expired_session_frees_its_delayed_lock() {
     let mut rig = secured();
     let value = bytes(r#"{"lock_delay":{"seconds":15,"locks":"/pay/locks/"}}"#);
-    let record = Some(SessionRecord { key: bytes("/pay/_sessions/1"), value });
-    ok(&mut rig, &member("a"), acquire(Session::New(OpenSession { lease: LeaseId::new(1), ttl: 60, record })));
+    let record = Some(SessionRecord {
+        key: bytes("/pay/_sessions/1"),
+        value,
+    });
+    ok(
+        &mut rig,
+        &member("a"),
+        acquire(Session::New(OpenSession {
+            lease: LeaseId::new(1),
+            ttl: 60,
+            record,
+        })),
+    );
     ok(&mut rig, &Identity::cluster(), expiry_for("a"));
     denied(&mut rig, &member("b"), release(1));
     ok(&mut rig, &member("a"), release(1));
@@ -448,7 +754,10 @@ fn one_delete_of_a_user_ends_leases_with_a_limited_number_of_keys() {
         ok(&mut rig, &user, acquire(new_session(session)));
     }
     let all = || delete(LOCK, "/pay/locks/orders0");
-    assert_eq!(rig.reply_to(user.clone(), all()).result, Err(Rejection::RequestTooLarge));
+    assert_eq!(
+        rig.reply_to(user.clone(), all()).result,
+        Err(Rejection::RequestTooLarge)
+    );
     ok(&mut rig, &user, release(1));
     ok(&mut rig, &user, all());
     assert_eq!(rig.reader().leases(), []);
@@ -457,28 +766,39 @@ fn one_delete_of_a_user_ends_leases_with_a_limited_number_of_keys() {
 #[test]
 fn deleting_the_own_key_of_a_lease_does_not_end_its_keys_in_other_namespaces() {
     let mut rig = secured();
-    let (owner, tenant) =
-        (subject("o", &[Right::Read, Right::Write], "/"), subject("t", &[Right::Read, Right::Write], "/pay/"));
+    let owner = subject("o", &[Right::Read, Right::Write], "/");
+    let tenant = subject("t", &[Right::Read, Right::Write], "/pay/");
     ok(&mut rig, &owner, acquire(new_session(1)));
     ok(&mut rig, &owner, put_leased("/private/locks/job/1", 1));
     ok(&mut rig, &tenant, delete(LOCK, "/pay/locks/orders0"));
-    assert_eq!(rig.keys_of(LeaseId::new(1)), ["/pay/_sessions/1", "/private/locks/job/1"]);
+    assert_eq!(
+        rig.keys_of(LeaseId::new(1)),
+        ["/pay/_sessions/1", "/private/locks/job/1"]
+    );
 }
 
 #[test]
 fn another_tenant_does_not_add_rewrite_or_remove_the_record_of_a_session() {
     let mut rig = secured();
-    let (owner, tenant) =
-        (subject("o", &[Right::Read, Right::Write], "/"), subject("t", &[Right::Read, Right::Write], "/pay/"));
+    let owner = subject("o", &[Right::Read, Right::Write], "/");
+    let tenant = subject("t", &[Right::Read, Right::Write], "/pay/");
     ok(&mut rig, &owner, grant(1));
     ok(&mut rig, &owner, put_leased("/pay/locks/job/1", 1));
     denied(&mut rig, &tenant, put_leased("/pay/_sessions/1", 1));
     ok(&mut rig, &owner, put_leased("/pay/_sessions/1", 1));
     ok(&mut rig, &owner, put_leased("/private/locks/job/1", 1));
-    for command in [delete("/pay/_sessions/1", ""), delete("/pay/", "/pay0"), put("/pay/_sessions/1", "")] {
+    for command in [
+        delete("/pay/_sessions/1", ""),
+        delete("/pay/", "/pay0"),
+        put("/pay/_sessions/1", ""),
+    ] {
         denied(&mut rig, &tenant, command);
     }
-    let rewrite = model::PutRequest { key: "/pay/_sessions/1".into(), ignore_lease: true, ..Default::default() };
+    let rewrite = model::PutRequest {
+        key: "/pay/_sessions/1".into(),
+        ignore_lease: true,
+        ..Default::default()
+    };
     denied(&mut rig, &tenant, Command::Put(rewrite.clone()));
     ok(&mut rig, &owner, Command::Put(rewrite));
     ok(&mut rig, &owner, delete("/private/locks/job/1", ""));
@@ -487,14 +807,18 @@ fn another_tenant_does_not_add_rewrite_or_remove_the_record_of_a_session() {
 
 #[test]
 fn a_lease_of_a_user_has_few_long_keys() {
-    let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
+    let mut rig = secured();
+    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     ok(&mut rig, &user, grant(1));
     // Each counts as 13 KiB.
     let attach = |number: usize| put_leased(&format!("/pay/{number:01895}"), 1);
     for number in 0..38 {
         ok(&mut rig, &user, attach(number));
     }
-    assert_eq!(rig.reply_to(user.clone(), attach(38)).result, Err(Rejection::RequestTooLarge));
+    assert_eq!(
+        rig.reply_to(user.clone(), attach(38)).result,
+        Err(Rejection::RequestTooLarge)
+    );
     ok(&mut rig, &user, revoke(1));
 }
 
@@ -506,54 +830,98 @@ fn deleted_keys_cost_a_user_more_than_keys_that_it_reads() {
         ok(&mut rig, &user, put(&format!("/pay/kv/{number}"), ""));
     }
     let ranges = [("/pay/kv/", "/pay/kv0"), ("/pay/x/", "/pay/x0")];
-    let success = ranges.map(|(start, end)| Op::Delete(delete_request(start, end))).into();
-    let deletes = Command::Txn(TxnRequest { success, ..Default::default() });
-    assert_eq!(rig.reply_to(user, deletes.clone()).result, Err(Rejection::RequestTooLarge));
+    let success = ranges
+        .map(|(start, end)| Op::Delete(delete_request(start, end)))
+        .into();
+    let deletes = Command::Txn(TxnRequest {
+        success,
+        ..Default::default()
+    });
+    assert_eq!(
+        rig.reply_to(user, deletes.clone()).result,
+        Err(Rejection::RequestTooLarge)
+    );
     ok(&mut rig, &Identity::cluster(), deletes);
 }
 
 #[test]
 fn deleted_keys_cost_a_user_more_if_they_are_long() {
-    let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
+    let mut rig = secured();
+    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     for number in 0..120 {
         ok(&mut rig, &user, put(&format!("/pay/short/{number}"), ""));
-        ok(&mut rig, &user, put(&format!("/pay/long/{number:0240}"), ""));
-        ok(&mut rig, &user, put(&format!("/pay/large/{number}"), &"v".repeat(960)));
+        ok(
+            &mut rig,
+            &user,
+            put(&format!("/pay/long/{number:0240}"), ""),
+        );
+        ok(
+            &mut rig,
+            &user,
+            put(&format!("/pay/large/{number}"), &"v".repeat(960)),
+        );
         ok(&mut rig, &user, put(&format!("/pay/large/{number}-"), ""));
     }
     assert_eq!(
-        rig.reply_to(user.clone(), delete("/pay/large/", "/pay/large0")).result,
+        rig.reply_to(user.clone(), delete("/pay/large/", "/pay/large0"))
+            .result,
         Err(Rejection::RequestTooLarge)
     );
     ok(&mut rig, &user, delete("/pay/short/", "/pay/short0"));
-    assert_eq!(rig.reply_to(user, delete("/pay/long/", "/pay/long0")).result, Err(Rejection::RequestTooLarge));
+    assert_eq!(
+        rig.reply_to(user, delete("/pay/long/", "/pay/long0"))
+            .result,
+        Err(Rejection::RequestTooLarge)
+    );
 }
 
 #[test]
 fn deleted_keys_cost_a_user_more_if_they_are_on_a_lease() {
-    let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
+    let mut rig = secured();
+    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     ok(&mut rig, &user, grant(1));
     for number in 0..120 {
         ok(&mut rig, &user, put(&format!("/pay/plain/{number}"), ""));
-        ok(&mut rig, &user, put_leased(&format!("/pay/leased/{number}"), 1));
+        ok(
+            &mut rig,
+            &user,
+            put_leased(&format!("/pay/leased/{number}"), 1),
+        );
     }
     let leased = || delete("/pay/leased/", "/pay/leased0");
     ok(&mut rig, &user, delete("/pay/plain/", "/pay/plain0"));
-    assert_eq!(rig.reply_to(user, leased()).result, Err(Rejection::RequestTooLarge));
+    assert_eq!(
+        rig.reply_to(user, leased()).result,
+        Err(Rejection::RequestTooLarge)
+    );
     ok(&mut rig, &Identity::cluster(), leased());
 }
 
 #[test]
 fn the_checks_of_the_rights_to_leases_spend_the_budget_of_a_write() {
-    let (mut rig, owner) = (secured(), subject("u", &[Right::Read, Right::Write], "/"));
+    let mut rig = secured();
+    let owner = subject("u", &[Right::Read, Right::Write], "/");
     // Each check examines one key in each range of this token.
-    let narrow = writer_of("u", (0..60).map(|number| format!("/a/{number}/")).chain(["/pay".to_owned()]));
+    let narrow = writer_of(
+        "u",
+        (0..60)
+            .map(|number| format!("/a/{number}/"))
+            .chain(["/pay".to_owned()]),
+    );
     for lease in 1..=10 {
         ok(&mut rig, &owner, grant(lease));
         for number in 0..60 {
-            ok(&mut rig, &owner, put_leased(&format!("/a/{number}/{lease}"), lease));
+            ok(
+                &mut rig,
+                &owner,
+                put_leased(&format!("/a/{number}/{lease}"), lease),
+            );
         }
-        ok(&mut rig, &owner, put_leased(&format!("/pay/kv/{lease}"), lease));
+        ok(
+            &mut rig,
+            &owner,
+            put_leased(&format!("/pay/kv/{lease}"), lease),
+        );
     }
     let puts = |leases: i64| {
         let put = |lease| PutRequest {
@@ -561,33 +929,56 @@ fn the_checks_of_the_rights_to_leases_spend_the_budget_of_a_write() {
             lease: LeaseId::new(lease),
             ..PutRequest::default()
         };
-        Command::Txn(TxnRequest { success: (1..=leases).map(put).map(Op::Put).collect(), ..Default::default() })
+        Command::Txn(TxnRequest {
+            success: (1..=leases).map(put).map(Op::Put).collect(),
+            ..Default::default()
+        })
     };
     ok(&mut rig, &narrow, puts(3));
-    assert_eq!(rig.reply_to(narrow.clone(), puts(10)).result, Err(Rejection::RequestTooLarge));
+    assert_eq!(
+        rig.reply_to(narrow.clone(), puts(10)).result,
+        Err(Rejection::RequestTooLarge)
+    );
 
     for number in 0..10 {
-        ok(&mut rig, &owner, put_leased(&format!("/pay{number}/_sessions/1"), 1));
+        ok(
+            &mut rig,
+            &owner,
+            put_leased(&format!("/pay{number}/_sessions/1"), 1),
+        );
     }
     ok(&mut rig, &narrow, delete("/pay0", "/pay2"));
-    assert_eq!(rig.reply_to(narrow, delete("/pay2", "/pay:")).result, Err(Rejection::RequestTooLarge));
+    assert_eq!(
+        rig.reply_to(narrow, delete("/pay2", "/pay:")).result,
+        Err(Rejection::RequestTooLarge)
+    );
 }
 
 #[test]
 fn a_write_of_a_user_counts_few_ranges() {
-    let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
+    let mut rig = secured();
+    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     for key in ["/pay/1", "/pay/2"] {
         ok(&mut rig, &user, put(key, ""));
     }
     let all = read("/pay/", "/pay0");
-    for range in [RangeRequest { count_only: true, ..all.clone() }, all.with_limit(1)] {
+    for range in [
+        RangeRequest {
+            count_only: true,
+            ..all.clone()
+        },
+        all.with_limit(1),
+    ] {
         let counts = |ranges| {
             let mut ops = vec![Op::Range(range.clone()); ranges];
             ops.push(Op::Put(put_request("/pay/1", "")));
             Command::Txn(txn(ops))
         };
         ok(&mut rig, &user, counts(50));
-        assert_eq!(rig.reply_to(user.clone(), counts(70)).result, Err(Rejection::RequestTooLarge));
+        assert_eq!(
+            rig.reply_to(user.clone(), counts(70)).result,
+            Err(Rejection::RequestTooLarge)
+        );
         ok(&mut rig, &Identity::cluster(), counts(70));
     }
 }
@@ -595,11 +986,18 @@ fn a_write_of_a_user_counts_few_ranges() {
 #[test]
 fn only_root_creates_very_long_keys() {
     let mut rig = secured();
-    let (user, long) = (subject("u", &[Right::Write], "/pay/"), format!("/pay/{}", "k".repeat(1896)));
+    let user = subject("u", &[Right::Write], "/pay/");
+    let long = format!("/pay/{}", "k".repeat(1896));
     ok(&mut rig, &user, put(&long[..1900], ""));
     let with_zero = format!("{}\0", &long[..1899]);
-    assert_eq!(rig.reply_to(user.clone(), put(&with_zero, "")).result, Err(Rejection::RequestTooLarge));
-    assert_eq!(rig.reply_to(user.clone(), put(&long, "")).result, Err(Rejection::RequestTooLarge));
+    assert_eq!(
+        rig.reply_to(user.clone(), put(&with_zero, "")).result,
+        Err(Rejection::RequestTooLarge)
+    );
+    assert_eq!(
+        rig.reply_to(user.clone(), put(&long, "")).result,
+        Err(Rejection::RequestTooLarge)
+    );
     ok(&mut rig, &Identity::cluster(), put(&long, ""));
     ok(&mut rig, &user, put(&long, "again"));
 }
@@ -607,10 +1005,18 @@ fn only_root_creates_very_long_keys() {
 #[test]
 fn a_repeated_request_shows_its_session_only_with_the_right_to_it() {
     let mut rig = secured();
-    let Session::New(open) = new_session(1) else { panic!("it is new") };
-    let (record, command) = (bytes("/pay/_requests/a/1"), Some(Box::new(open.into())));
-    let once =
-        recipes::Idempotent { record, fingerprint: [1; 16], lease: LeaseId::of_the_cluster(90), ttl: 60, command };
+    let Session::New(open) = new_session(1) else {
+        panic!("it is new")
+    };
+    let record = bytes("/pay/_requests/a/1");
+    let command = Some(Box::new(open.into()));
+    let once = recipes::Idempotent {
+        record,
+        fingerprint: [1; 16],
+        lease: LeaseId::of_the_cluster(90),
+        ttl: 60,
+        command,
+    };
     let once = recipe(&recipes::Command::Idempotent(once));
     ok(&mut rig, &member("a"), once.clone());
     denied(&mut rig, &subject("a", &[Right::Write], "/other/"), once);
@@ -623,16 +1029,29 @@ fn a_lease_without_own_keys_needs_a_token_with_the_rights_of_the_granting_one() 
     ok(&mut rig, &member("a"), grant(1));
     denied(&mut rig, &elsewhere, revoke(1));
     denied(&mut rig, &elsewhere, put_leased("/other/x", 1));
-    ok(&mut rig, &Identity::cluster(), put_leased("/pay/_notices/1", 1));
+    ok(
+        &mut rig,
+        &Identity::cluster(),
+        put_leased("/pay/_notices/1", 1),
+    );
     denied(&mut rig, &elsewhere, revoke(1));
-    ok(&mut rig, &member("a"), acquire(Session::Existing(LeaseId::new(1))));
+    ok(
+        &mut rig,
+        &member("a"),
+        acquire(Session::Existing(LeaseId::new(1))),
+    );
     ok(&mut rig, &subject("a", &[Right::TakePart], "/"), revoke(1));
 }
 
 fn claim_and_campaign(prefix: &str, lease: i64) -> [Command; 2] {
     let session = || Session::Existing(LeaseId::new(lease));
     let claim = lock(prefix, session(), Enqueue::Enqueue { waiting_max: None });
-    let campaign = Campaign { prefix: bytes(prefix), session: session(), value: Bytes::new(), about: None };
+    let campaign = Campaign {
+        prefix: bytes(prefix),
+        session: session(),
+        value: Bytes::new(),
+        about: None,
+    };
     [recipe(&claim.into()), recipe(&campaign.into())]
 }
 
@@ -641,7 +1060,13 @@ fn the_right_to_take_part_creates_claims_only_in_lines_of_their_kind() {
     let mut rig = secured();
     let who = member("a");
     ok(&mut rig, &who, grant(0xdb));
-    for prefix in ["/pay/schedules/", "/pay/_sessions/", "/pay/queues/q/", "/pay/locks/", "/pay/elections/"] {
+    for prefix in [
+        "/pay/schedules/",
+        "/pay/_sessions/",
+        "/pay/queues/q/",
+        "/pay/locks/",
+        "/pay/elections/",
+    ] {
         for command in claim_and_campaign(prefix, 0xdb) {
             denied(&mut rig, &who, command);
         }
@@ -653,7 +1078,11 @@ fn the_right_to_take_part_creates_claims_only_in_lines_of_their_kind() {
     denied(&mut rig, &who, claim);
     ok(&mut rig, &who, campaign);
     let [_, campaign] = claim_and_campaign("/pay/schedules/", 0xdb);
-    ok(&mut rig, &subject("a", &[Right::Read, Right::Write], "/pay/"), campaign);
+    ok(
+        &mut rig,
+        &subject("a", &[Right::Read, Right::Write], "/pay/"),
+        campaign,
+    );
 }
 
 #[test]
@@ -662,7 +1091,10 @@ fn the_right_to_take_part_makes_no_claim_of_another_key() {
     let who = member("a");
     ok(&mut rig, &who, grant(0xdb));
     ok(&mut rig, &Identity::cluster(), put("/pay/data/db", "kept"));
-    let resign = Release { key: bytes("/pay/data/db"), token: Some(rig.reader().revision()) };
+    let resign = Release {
+        key: bytes("/pay/data/db"),
+        token: Some(rig.reader().revision()),
+    };
     denied(&mut rig, &who, recipe(&resign.into()));
     for command in claim_and_campaign("/pay/data/", 0xdb) {
         denied(&mut rig, &who, command);
@@ -672,40 +1104,103 @@ fn the_right_to_take_part_makes_no_claim_of_another_key() {
 #[test]
 fn the_right_to_take_part_changes_no_key_without_a_lease_but_a_barrier() {
     let mut rig = secured();
-    let (who, key) = (member("a"), || bytes("/pay/schedules/db"));
-    ok(&mut rig, &Identity::cluster(), put("/pay/schedules/db", "kept"));
-    let (prefix, term) = (bytes("/pay/schedules/"), rig.reader().revision());
+    let who = member("a");
+    let key = || bytes("/pay/schedules/db");
+    ok(
+        &mut rig,
+        &Identity::cluster(),
+        put("/pay/schedules/db", "kept"),
+    );
+    let prefix = bytes("/pay/schedules/");
+    let term = rig.reader().revision();
     for command in [
-        recipes::Command::GiveUp(GiveUp { record: key(), token: None, extent: GiveUpExtent::Whole }),
-        recipes::Command::Amend(Amend { record: key(), token: None, change: Amendment::Meta(bytes("{}")) }),
-        recipes::Command::Release(Release { key: key(), token: None }),
-        recipes::Command::Proclaim(Proclaim { prefix, term, value: bytes("mine"), about: None }),
+        recipes::Command::GiveUp(GiveUp {
+            record: key(),
+            token: None,
+            extent: GiveUpExtent::Whole,
+        }),
+        recipes::Command::Amend(Amend {
+            record: key(),
+            token: None,
+            change: Amendment::Meta(bytes("{}")),
+        }),
+        recipes::Command::Release(Release {
+            key: key(),
+            token: None,
+        }),
+        recipes::Command::Proclaim(Proclaim {
+            prefix,
+            term,
+            value: bytes("mine"),
+            about: None,
+        }),
     ] {
         denied(&mut rig, &who, recipe(&command));
     }
     ok(&mut rig, &Identity::cluster(), put("/pay/barriers/b", ""));
-    ok(&mut rig, &who, recipe(&Release { key: bytes("/pay/barriers/b"), token: None }.into()));
+    ok(
+        &mut rig,
+        &who,
+        recipe(
+            &Release {
+                key: bytes("/pay/barriers/b"),
+                token: None,
+            }
+            .into(),
+        ),
+    );
 }
 
 #[test]
 fn the_right_to_take_part_ends_only_whole_claims() {
-    let (mut rig, who) = (secured(), member("a"));
+    let mut rig = secured();
+    let who = member("a");
     ok(&mut rig, &who, grant(1));
     let commands = |key: &str| {
         [
-            recipe(&Release { key: bytes(key), token: None }.into()),
-            recipe(&Amend { record: bytes(key), token: None, change: Amendment::Meta(bytes("{}")) }.into()),
-            recipe(&GiveUp { record: bytes(key), token: None, extent: GiveUpExtent::Whole }.into()),
+            recipe(
+                &Release {
+                    key: bytes(key),
+                    token: None,
+                }
+                .into(),
+            ),
+            recipe(
+                &Amend {
+                    record: bytes(key),
+                    token: None,
+                    change: Amendment::Meta(bytes("{}")),
+                }
+                .into(),
+            ),
+            recipe(
+                &GiveUp {
+                    record: bytes(key),
+                    token: None,
+                    extent: GiveUpExtent::Whole,
+                }
+                .into(),
+            ),
         ]
     };
-    for folder in ["_sessions", "priority-elections/e/candidates", "rw-locks/a/write", "_meta/queues/q/holds", "kv"] {
+    for folder in [
+        "_sessions",
+        "priority-elections/e/candidates",
+        "rw-locks/a/write",
+        "_meta/queues/q/holds",
+        "kv",
+    ] {
         let key = format!("/pay/{folder}/1");
         ok(&mut rig, &Identity::cluster(), put_leased(&key, 1));
         for command in commands(&key) {
             denied(&mut rig, &who, command);
         }
     }
-    for key in ["/pay/_meta/rw-locks/a/1", "/pay/_meta/lock-sets/a/1", "/pay/semaphores/a/claims/1"] {
+    for key in [
+        "/pay/_meta/rw-locks/a/1",
+        "/pay/_meta/lock-sets/a/1",
+        "/pay/semaphores/a/claims/1",
+    ] {
         ok(&mut rig, &Identity::cluster(), put_leased(key, 1));
         let [release, amend, give_up] = commands(key);
         denied(&mut rig, &who, release.clone());
@@ -714,26 +1209,44 @@ fn the_right_to_take_part_ends_only_whole_claims() {
             ok(&mut rig, &who, command);
         }
     }
-    for key in ["/pay/locks/a/1", "/pay/elections/a/1", "/pay/groups/a/1", "/pay/cyclic-barriers/a/parties/1"] {
+    for key in [
+        "/pay/locks/a/1",
+        "/pay/elections/a/1",
+        "/pay/groups/a/1",
+        "/pay/cyclic-barriers/a/parties/1",
+    ] {
         ok(&mut rig, &Identity::cluster(), put_leased(key, 1));
         let [release, ..] = commands(key);
         ok(&mut rig, &who, release);
     }
 }
 
-/// A member takes back the claim of a request that loses its rights. So a request without them must get no claim.
+/// A member takes back the claim of a request that loses its rights. So a request without them must
+/// get no claim.
 #[test]
 fn a_repeated_claim_that_writes_nothing_needs_the_right_to_take_part() {
     let mut rig = secured();
     let may_read = allow("read", model::Access::Read, "/pay/", "/pay0");
-    for command in [add_user("reader"), add_role("read"), may_read, grant_role("reader", "read")] {
+    for command in [
+        add_user("reader"),
+        add_role("read"),
+        may_read,
+        grant_role("reader", "read"),
+    ] {
         ok(&mut rig, &Identity::cluster(), Command::Auth(command));
     }
     let reader = Identity::of_user("reader".to_owned(), rig.reader().auth().revision());
     ok(&mut rig, &member("a"), grant(1));
     let session = Session::Existing(LeaseId::new(1));
-    let nominate = Nominate { prefix: bytes("/pay/priority-elections/e/"), session, value: bytes("{}\n") };
-    for command in claim_and_campaign("/pay/line/", 1).into_iter().chain([recipe(&nominate.into())]) {
+    let nominate = Nominate {
+        prefix: bytes("/pay/priority-elections/e/"),
+        session,
+        value: bytes("{}\n"),
+    };
+    for command in claim_and_campaign("/pay/line/", 1)
+        .into_iter()
+        .chain([recipe(&nominate.into())])
+    {
         ok(&mut rig, &member("a"), command.clone());
         ok(&mut rig, &member("a"), command.clone());
         denied(&mut rig, &reader, command);
@@ -742,22 +1255,39 @@ fn a_repeated_claim_that_writes_nothing_needs_the_right_to_take_part() {
 
 /// A subject that may write `/own/`, and has narrow rights in `/pay/`.
 fn guest() -> Identity {
-    let (take_part, write) =
-        (RightSet::of(&[Right::Read, Right::TakePart]), RightSet::of(&[Right::Read, Right::Write]));
-    let parts = vec![(take_part, bytes("/pay/")), (write, bytes("/pay/_sessions/")), (write, bytes("/own/"))];
-    Identity::of_subject("https://issuer#guest".to_owned(), Arc::new(Grant::new(parts).unwrap()))
+    let take_part = RightSet::of(&[Right::Read, Right::TakePart]);
+    let write = RightSet::of(&[Right::Read, Right::Write]);
+    let parts = vec![
+        (take_part, bytes("/pay/")),
+        (write, bytes("/pay/_sessions/")),
+        (write, bytes("/own/")),
+    ];
+    Identity::of_subject(
+        "https://issuer#guest".to_owned(),
+        Arc::new(Grant::new(parts).unwrap()),
+    )
 }
 
 #[test]
 fn only_a_writer_of_its_whole_namespace_makes_a_session_span_namespaces() {
-    let (mut rig, guest) = (secured(), guest());
+    let mut rig = secured();
+    let guest = guest();
     let puts = |keys: &[&str], lease| {
-        let put = |key: &&str| Op::Put(PutRequest { lease: LeaseId::new(lease), ..put_request(key, "") });
+        let put = |key: &&str| {
+            Op::Put(PutRequest {
+                lease: LeaseId::new(lease),
+                ..put_request(key, "")
+            })
+        };
         Command::Txn(txn(keys.iter().map(put).collect()))
     };
     ok(&mut rig, &guest, acquire(new_session(1)));
     let opened = lock("/own/locks/a/", new_session(2), Enqueue::TryOnly);
-    for command in [put_leased("/own/a", 1), puts(&["/own/a"], 1), recipe(&opened.into())] {
+    for command in [
+        put_leased("/own/a", 1),
+        puts(&["/own/a"], 1),
+        recipe(&opened.into()),
+    ] {
         denied(&mut rig, &guest, command);
     }
     for command in claim_and_campaign("/own/line/", 1) {
@@ -769,32 +1299,53 @@ fn only_a_writer_of_its_whole_namespace_makes_a_session_span_namespaces() {
     ok(&mut rig, &guest, put_leased("/own/a", 3));
     denied(&mut rig, &guest, put_leased("/pay/_sessions/3", 3));
     // A plain lease can span namespaces, and so can a session in the guest's own namespace.
-    ok(&mut rig, &guest, acquire(Session::Existing(LeaseId::new(3))));
+    ok(
+        &mut rig,
+        &guest,
+        acquire(Session::Existing(LeaseId::new(3))),
+    );
     ok(&mut rig, &guest, put_leased("/own/_sessions/3", 3));
-    ok(&mut rig, &subject("owner", &[Right::Read, Right::Write], "/pay/"), delete("/pay/", "/pay0"));
+    ok(
+        &mut rig,
+        &subject("owner", &[Right::Read, Right::Write], "/pay/"),
+        delete("/pay/", "/pay0"),
+    );
     assert_eq!(rig.keys_of(LeaseId::new(3)), ["/own/_sessions/3", "/own/a"]);
 }
 
 #[test]
 fn the_owner_of_a_namespace_deletes_a_claim_that_looks_like_the_record_of_a_session() {
-    let (mut rig, guest) = (secured(), guest());
+    let mut rig = secured();
+    let guest = guest();
     ok(&mut rig, &guest, grant(1));
     ok(&mut rig, &guest, put_leased("/own/a", 1));
     let [claim, _] = claim_and_campaign("/pay/locks/_sessions/", 1);
     ok(&mut rig, &guest, claim);
-    ok(&mut rig, &subject("owner", &[Right::Read, Right::Write], "/pay/"), delete("/pay/", "/pay0"));
+    ok(
+        &mut rig,
+        &subject("owner", &[Right::Read, Right::Write], "/pay/"),
+        delete("/pay/", "/pay0"),
+    );
     assert_eq!(rig.keys_of(LeaseId::new(1)), ["/own/a"]);
 }
 
 #[test]
 fn a_writer_of_the_namespace_forges_no_notice() {
-    let (mut rig, writer) = (secured(), subject("w", &[Right::Read, Right::Write], "/pay/"));
+    let mut rig = secured();
+    let writer = subject("w", &[Right::Read, Right::Write], "/pay/");
     ok(&mut rig, &member("a"), acquire(new_session(1)));
     denied(&mut rig, &writer, put_leased("/pay/_notices/1", 1));
     let [_, campaign] = claim_and_campaign("/pay/_notices/", 1);
     denied(&mut rig, &writer, campaign);
-    ok(&mut rig, &Identity::cluster(), put_leased("/pay/_notices/1", 1));
-    let rewrite = PutRequest { ignore_lease: true, ..put_request("/pay/_notices/1", "forged") };
+    ok(
+        &mut rig,
+        &Identity::cluster(),
+        put_leased("/pay/_notices/1", 1),
+    );
+    let rewrite = PutRequest {
+        ignore_lease: true,
+        ..put_request("/pay/_notices/1", "forged")
+    };
     denied(&mut rig, &writer, Command::Put(rewrite));
 }
 
@@ -803,13 +1354,20 @@ fn a_subject_has_a_limited_number_of_leases_with_all_its_tokens() {
     let mut rig = secured();
     let root = Identity::of_user("root".to_owned(), rig.reader().auth().revision());
     for lease in 1..=200 {
-        ok(&mut rig, &subject("a", &[Right::Write], &format!("/{lease}/")), grant(lease));
+        ok(
+            &mut rig,
+            &subject("a", &[Right::Write], &format!("/{lease}/")),
+            grant(lease),
+        );
         ok(&mut rig, &root, grant(1000 + lease));
     }
     rig.flush();
     rig.restart();
     for command in [grant(201), acquire(new_session(201))] {
-        assert_eq!(rig.reply_to(member("a"), command).result, Err(Rejection::TooManyLeases));
+        assert_eq!(
+            rig.reply_to(member("a"), command).result,
+            Err(Rejection::TooManyLeases)
+        );
     }
     ok(&mut rig, &member("b"), grant(202));
     ok(&mut rig, &root, grant(203));

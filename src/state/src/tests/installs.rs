@@ -4,13 +4,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use model::{Command, Op, Revision};
 
-use super::rig::{Rig, compact, delete, grant, log_id, put, put_leased, put_request, read, revoke, txn};
+use super::rig::{
+    Rig, compact, delete, grant, log_id, put, put_leased, put_request, read, revoke, txn,
+};
 use crate::layers::ReadView;
 use crate::{Fault, Import};
 
 /// Two members, one of which imports the other's state. Each kind of storage is on each side.
 fn pairs() -> [[Rig; 2]; 2] {
-    [[Rig::on_disk(), Rig::in_memory()], [Rig::in_memory(), Rig::on_disk()]]
+    [
+        [Rig::on_disk(), Rig::in_memory()],
+        [Rig::in_memory(), Rig::on_disk()],
+    ]
 }
 
 fn ahead(rig: &mut Rig) {
@@ -32,10 +37,20 @@ fn everything_is_that_of_the_new_state_and_goes_on_from_there() {
         rig.apply([grant(9), put_leased("old", 9), put("k3", "old")]);
         let reader = rig.reader();
         rig.take_over(&sender);
-        assert_eq!(rig.machine().applied().0, Some(log_id(204)), "the last flush's");
+        assert_eq!(
+            rig.machine().applied().0,
+            Some(log_id(204)),
+            "the last flush's"
+        );
         assert_eq!(reader.applied(), Some(log_id(204)));
-        assert_eq!((reader.revision(), reader.compact_revision()), (Revision::new(204), Revision::new(100)));
-        assert_eq!(reader.cleaned_revision(), sender.reader().cleaned_revision());
+        assert_eq!(
+            (reader.revision(), reader.compact_revision()),
+            (Revision::new(204), Revision::new(100))
+        );
+        assert_eq!(
+            reader.cleaned_revision(),
+            sender.reader().cleaned_revision()
+        );
         assert_eq!(reader.leases(), sender.reader().leases());
         assert_eq!(rig.keys_of(model::LeaseId::new(1)), ["leased"]);
         assert!(reader.get_at(b"old", Revision::ZERO).unwrap().is_none());
@@ -68,7 +83,10 @@ fn unflushed_data_and_old_jobs_do_not_affect_the_installed_state() {
         assert_eq!(flush.run().unwrap(), Some(log_id(3)));
         assert!(!cleanup.run().unwrap());
         assert_eq!(rig.everything(), installed);
-        assert!(rig.machine().take_flush().is_none(), "nothing of before is due");
+        assert!(
+            rig.machine().take_flush().is_none(),
+            "nothing of before is due"
+        );
         rig.restart();
         assert_eq!(rig.everything(), installed);
         rig.catch_up(&sender);
@@ -92,7 +110,10 @@ fn a_read_that_is_under_way_ends_on_the_state_that_it_began_on() {
             let found = view.get(&key.into(), view.revision).unwrap().unwrap();
             assert_eq!(found.value, value);
         }
-        assert!(keys.map(Result::unwrap).count() > 5, "an export is a read too");
+        assert!(
+            keys.map(Result::unwrap).count() > 5,
+            "an export is a read too"
+        );
     }
 }
 
@@ -123,7 +144,10 @@ fn an_import_is_given_up_for_a_later_one() {
         ahead(&mut sender);
         let given_up = rig.import(sender.reader().export().unwrap().chunks(300));
         let later = Import::new(&rig.place).unwrap();
-        assert!(matches!(rig.machine().install(given_up), Err(Fault::Superseded)));
+        assert!(matches!(
+            rig.machine().install(given_up),
+            Err(Fault::Superseded)
+        ));
         assert_eq!(rig.machine().applied().0, None, "nothing has changed");
         drop(later);
         rig.take_over(&sender);
@@ -140,11 +164,21 @@ fn a_state_older_than_the_applied_entries_is_refused() {
         sender.put("a", "2");
         rig.catch_up(&sender);
         let imported = rig.import(sender.reader().export().unwrap().chunks(300));
-        assert!(matches!(rig.machine().install(imported), Err(Fault::OutOfOrder { .. })));
+        assert!(matches!(
+            rig.machine().install(imported),
+            Err(Fault::OutOfOrder { .. })
+        ));
         assert_eq!(rig.everything(), sender.everything());
         rig.put("a", "3");
         rig.crash();
-        assert_eq!(rig.reader().get_at(b"a", Revision::ZERO).unwrap().unwrap().value, "3");
+        assert_eq!(
+            rig.reader()
+                .get_at(b"a", Revision::ZERO)
+                .unwrap()
+                .unwrap()
+                .value,
+            "3"
+        );
     }
 }
 
@@ -153,15 +187,19 @@ fn a_process_that_ends_right_after_the_switch_starts_with_the_new_state() {
     for [mut sender, mut rig] in pairs() {
         ahead(&mut sender);
         rig.put("mine", "1");
-        drop(rig.import(sender.reader().export().unwrap().chunks(300)).publish().unwrap());
+        drop(
+            rig.import(sender.reader().export().unwrap().chunks(300))
+                .publish()
+                .unwrap(),
+        );
         rig.restart();
         rig.catch_up(&sender);
         assert_eq!(rig.everything(), sender.everything());
     }
 }
 
-/// One key a revision, all with the value of the newest. A reader that saw parts of two states would find different
-/// values.
+/// One key a revision, all with the value of the newest. A reader that saw parts of two states
+/// would find different values.
 #[test]
 fn readers_never_see_a_torn_state() {
     for [mut sender, mut rig] in pairs() {
@@ -180,8 +218,14 @@ fn readers_never_see_a_torn_state() {
                 while !is_done.load(Ordering::Relaxed) {
                     let seen = reader.range(&read("\0", "\0")).unwrap();
                     assert_eq!(seen.count, 3);
-                    assert!(seen.kvs.iter().all(|kv| kv.value == seen.kvs[0].value), "{seen:?}");
-                    assert!(seen.kvs.iter().all(|kv| kv.mod_revision == seen.revision) && seen.revision >= newest);
+                    assert!(
+                        seen.kvs.iter().all(|kv| kv.value == seen.kvs[0].value),
+                        "{seen:?}"
+                    );
+                    assert!(
+                        seen.kvs.iter().all(|kv| kv.mod_revision == seen.revision)
+                            && seen.revision >= newest
+                    );
                     newest = seen.revision;
                 }
             });
@@ -227,8 +271,13 @@ fn an_export_beside_flushes_and_cleanups_is_a_state_to_go_on_from() {
             });
             let mut round = 0_i64;
             while !exporter.is_finished() {
-                let all = (0..6).map(|key| Op::Put(put_request(&format!("k{key}"), &round.to_string())));
-                rig.apply([Command::Txn(txn(all.collect())), grant(round + 1), put_leased("leased", round + 1)]);
+                let all =
+                    (0..6).map(|key| Op::Put(put_request(&format!("k{key}"), &round.to_string())));
+                rig.apply([
+                    Command::Txn(txn(all.collect())),
+                    grant(round + 1),
+                    put_leased("leased", round + 1),
+                ]);
                 if round % 3 == 2 {
                     rig.apply([delete("k2", "k4"), revoke(round), compact(round * 2)]);
                     rig.clean();
@@ -245,8 +294,16 @@ fn an_export_beside_flushes_and_cleanups_is_a_state_to_go_on_from() {
             reached.push(imported.applied());
             other.machine().install(imported).unwrap();
             other.catch_up(&rig);
-            assert_eq!(other.reader().hash().unwrap(), rig.reader().hash().unwrap(), "from {:?} on", reached.last());
+            assert_eq!(
+                other.reader().hash().unwrap(),
+                rig.reader().hash().unwrap(),
+                "from {:?} on",
+                reached.last()
+            );
         }
-        assert!(reached.is_sorted() && reached.first() < reached.last(), "they were taken on the way: {reached:?}");
+        assert!(
+            reached.is_sorted() && reached.first() < reached.last(),
+            "they were taken on the way: {reached:?}"
+        );
     }
 }

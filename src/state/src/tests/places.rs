@@ -1,4 +1,5 @@
-//! The contract of a place, checked for both implementations; and every moment at which a process on disk can end.
+//! The contract of a place, checked for both implementations; and every moment at which a process
+//! on disk can end.
 
 use std::fs;
 use std::ops::Bound::Unbounded;
@@ -18,18 +19,27 @@ fn both(test: impl Fn(&dyn StorePlace)) {
 }
 
 fn put(storage: &dyn Storage, key: &str) {
-    storage.ingest(&mut std::iter::once((bytes(key), Some(Bytes::new())))).unwrap();
+    storage
+        .ingest(&mut std::iter::once((bytes(key), Some(Bytes::new()))))
+        .unwrap();
 }
 
 /// Data for each partition, in a group of its own.
 fn fill(staging: &mut dyn StagedStore, key: &str) {
     for partition in ["\u{1}", "0", "@"] {
-        staging.ingest(&mut std::iter::once((bytes(&format!("{partition}{key}")), Some(Bytes::new())))).unwrap();
+        staging
+            .ingest(&mut std::iter::once((
+                bytes(&format!("{partition}{key}")),
+                Some(Bytes::new()),
+            )))
+            .unwrap();
     }
 }
 
 fn keys(view: &dyn View) -> Vec<Bytes> {
-    view.range(Unbounded, Unbounded).map(|entry| entry.unwrap().0).collect()
+    view.range(Unbounded, Unbounded)
+        .map(|entry| entry.unwrap().0)
+        .collect()
 }
 
 #[test]
@@ -51,7 +61,11 @@ fn a_store_is_seen_from_its_publication_on_and_the_one_before_until_its_last_vie
         drop((before, current));
         assert_eq!(keys(&*view), ["before"]);
         drop(view);
-        assert_eq!(keys(&*place.open().unwrap().view()), new, "whoever comes next finds it");
+        assert_eq!(
+            keys(&*place.open().unwrap().view()),
+            new,
+            "whoever comes next finds it"
+        );
     });
 }
 
@@ -70,7 +84,10 @@ fn an_unpublished_store_is_never_visible() {
         assert!(matches!(older.publish(), Err(Fault::Superseded)));
         drop(storage);
         let storage = place.open().unwrap();
-        assert!(matches!(newer.publish(), Err(Fault::Superseded)), "opening gives up what was staged");
+        assert!(
+            matches!(newer.publish(), Err(Fault::Superseded)),
+            "opening gives up what was staged"
+        );
         assert_eq!(keys(&*storage.view()), ["kept"]);
     });
 }
@@ -91,7 +108,10 @@ fn stores_follow_each_other() {
         // No process has opened the former store.
         fill(&mut *place.stage().unwrap(), "dropped");
         let staging = place.stage().unwrap();
-        assert_eq!(keys(&*staging.publish().unwrap().view()), Vec::<Bytes>::new());
+        assert_eq!(
+            keys(&*staging.publish().unwrap().view()),
+            Vec::<Bytes>::new()
+        );
     });
 }
 
@@ -105,7 +125,9 @@ fn clones_of_a_place_in_memory_are_one() {
 }
 
 fn files(path: &Path) -> Vec<String> {
-    let names = fs::read_dir(path).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
+    let names = fs::read_dir(path)
+        .unwrap()
+        .map(|file| file.unwrap().file_name().into_string().unwrap());
     let mut names: Vec<_> = names.collect();
     names.sort();
     names
@@ -122,7 +144,11 @@ fn directories_go_with_the_last_one_that_uses_them() {
     let current = place.stage().unwrap().publish().unwrap();
     let view = before.view();
     drop(before);
-    assert_eq!(files(directory.path()), ["1", "3", "current", "lock"], "numbers are not used again");
+    assert_eq!(
+        files(directory.path()),
+        ["1", "3", "current", "lock"],
+        "numbers are not used again"
+    );
     drop(view);
     assert_eq!(files(directory.path()), ["3", "current", "lock"]);
     drop(current);
@@ -132,7 +158,10 @@ fn directories_go_with_the_last_one_that_uses_them() {
 
     // Opening the place does not affect the users of the former store.
     let before = place.open().unwrap();
-    assert!(matches!(place.open(), Err(Fault::Locked(_))), "one at a time");
+    assert!(
+        matches!(place.open(), Err(Fault::Locked(_))),
+        "one at a time"
+    );
     let staging = place.stage().unwrap();
     let current = place.stage().unwrap().publish().unwrap();
     put(&*before, "late");
@@ -145,8 +174,8 @@ fn directories_go_with_the_last_one_that_uses_them() {
     assert_eq!(keys(&*current.view()), Vec::<Bytes>::new());
 }
 
-/// Opens a place whose process ended with the files in `left`. It has to find the store with `expected`, no trace of
-/// another one, and be writable.
+/// Opens a place whose process ended with the files in `left`. It has to find the store with
+/// `expected`, no trace of another one, and be writable.
 fn check_left(left: &Path, expected: &str) {
     let place = FjallPlace::at(left).unwrap();
     let storage = place.open().unwrap();
@@ -155,7 +184,13 @@ fn check_left(left: &Path, expected: &str) {
         ["\u{1}", "0", "@"].map(|partition| format!("{partition}{expected}")),
         "{left:?}"
     );
-    assert_eq!(files(left).iter().filter(|name| name.parse::<u64>().is_ok()).count(), 1);
+    assert_eq!(
+        files(left)
+            .iter()
+            .filter(|name| name.parse::<u64>().is_ok())
+            .count(),
+        1
+    );
     let mut staging = place.stage().unwrap();
     fill(&mut *staging, "next");
     drop((storage, staging.publish().unwrap()));
@@ -164,7 +199,11 @@ fn check_left(left: &Path, expected: &str) {
 
 /// Cuts all files below a directory in half, and removes every third.
 fn damage(path: &Path) {
-    for (at, file) in fs::read_dir(path).unwrap().map(|file| file.unwrap().path()).enumerate() {
+    for (at, file) in fs::read_dir(path)
+        .unwrap()
+        .map(|file| file.unwrap().path())
+        .enumerate()
+    {
         if file.is_dir() {
             damage(&file);
         } else if at % 3 == 0 {
@@ -179,7 +218,8 @@ fn damage(path: &Path) {
 #[test]
 fn wherever_a_process_ends_the_one_store_or_the_other_is_current() {
     let directory = tempfile::tempdir().unwrap();
-    let (root, mut copies) = (directory.path().join("state"), 0);
+    let root = directory.path().join("state");
+    let mut copies = 0;
     let mut copy = || {
         copies += 1;
         let left = directory.path().join(format!("left{copies}"));
@@ -188,7 +228,8 @@ fn wherever_a_process_ends_the_one_store_or_the_other_is_current() {
     };
     let place = FjallPlace::at(&root).unwrap();
     let before = place.open().unwrap();
-    let group = ["\u{1}", "0", "@"].map(|partition| (bytes(&format!("{partition}old")), Some(Bytes::new())));
+    let group = ["\u{1}", "0", "@"]
+        .map(|partition| (bytes(&format!("{partition}old")), Some(Bytes::new())));
     before.ingest(&mut group.into_iter()).unwrap();
 
     let mut staging = place.stage().unwrap();
@@ -220,7 +261,8 @@ fn wherever_a_process_ends_the_one_store_or_the_other_is_current() {
 #[test]
 fn a_staged_store_of_an_ended_process_makes_room_for_the_next() {
     let directory = tempfile::tempdir().unwrap();
-    let (root, left) = (directory.path().join("state"), directory.path().join("left"));
+    let root = directory.path().join("state");
+    let left = directory.path().join("left");
     let place = FjallPlace::at(&root).unwrap();
     let mut staging = place.stage().unwrap();
     fill(&mut *staging, "half");
@@ -254,23 +296,42 @@ fn a_place_that_was_tampered_with_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path().join("state");
     let place = FjallPlace::at(&root).unwrap();
-    assert!(matches!(FjallPlace::at(&root), Err(Fault::Locked(path)) if path == root), "one process at a time");
+    assert!(
+        matches!(FjallPlace::at(&root), Err(Fault::Locked(path)) if path == root),
+        "one process at a time"
+    );
     for pointer in ["", "1", "one\n", "-1\n", "99999999999999999999\n"] {
         fs::write(root.join("current"), pointer).unwrap();
-        assert!(matches!(place.open(), Err(Fault::Damaged(_))), "{pointer:?}");
+        assert!(
+            matches!(place.open(), Err(Fault::Damaged(_))),
+            "{pointer:?}"
+        );
     }
     fs::write(root.join("current"), "7\n").unwrap();
     assert!(
         matches!(place.open(), Err(Fault::MissingStore(path)) if path == root.join("7")),
         "none is made in its place"
     );
-    assert_eq!(files(&root), ["1", "current", "lock"], "and none is removed");
-    drop(fjall::Database::builder(root.join("7")).open().unwrap().keyspace("theirs", Default::default).unwrap());
+    assert_eq!(
+        files(&root),
+        ["1", "current", "lock"],
+        "and none is removed"
+    );
+    drop(
+        fjall::Database::builder(root.join("7"))
+            .open()
+            .unwrap()
+            .keyspace("theirs", Default::default)
+            .unwrap(),
+    );
     assert!(matches!(place.open(), Err(Fault::ForeignDirectory { .. })));
     fs::remove_dir_all(root.join("7")).unwrap();
     fs::remove_file(root.join("current")).unwrap();
     drop(place);
-    assert!(matches!(FjallPlace::at(&root), Err(Fault::ForeignDirectory { .. })));
+    assert!(matches!(
+        FjallPlace::at(&root),
+        Err(Fault::ForeignDirectory { .. })
+    ));
     fs::write(root.join("current"), "1\n").unwrap();
     let place: Arc<dyn StorePlace> = Arc::new(FjallPlace::at(&root).unwrap());
     assert_eq!(keys(&*place.open().unwrap().view()), Vec::<Bytes>::new());

@@ -1,10 +1,10 @@
-//! Random programs on the machine and on the reference. Every answer, every change and every read must agree, for each
-//! storage and for each moment of a flush, a cleanup or a crash.
+//! Random programs on the machine and on the reference. Every answer, every change and every read
+//! must agree, for each storage and for each moment of a flush, a cleanup or a crash.
 
 use bytes::Bytes;
 use model::{
-    Command, Compare, CompareResult, DeleteRequest, KeyRange, LeaseCheckpoint, LeaseId, LogId, Op, Operand, PutRequest,
-    RangeRequest, Rejection, Revision, SortOrder, SortTarget, TxnRequest,
+    Command, Compare, CompareResult, DeleteRequest, KeyRange, LeaseCheckpoint, LeaseId, LogId, Op,
+    Operand, PutRequest, RangeRequest, Rejection, Revision, SortOrder, SortTarget, TxnRequest,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -51,7 +51,11 @@ impl Other {
             let export = rig.reader().export().unwrap();
             let applied = export.applied();
             let import = Import::new(&self.rig.place).unwrap().in_groups_of(1_000);
-            Transfer { chunks: Box::new(export.chunks(bytes_max)), import, applied }
+            Transfer {
+                chunks: Box::new(export.chunks(bytes_max)),
+                import,
+                applied,
+            }
         });
         if let Some(chunk) = transfer.chunks.next() {
             transfer.import.write(chunk.unwrap()).unwrap();
@@ -60,12 +64,20 @@ impl Other {
 
     fn install(&mut self, rig: &Rig) {
         self.send(rig, 500);
-        let Some(Transfer { chunks, mut import, applied }) = self.transfer.take() else { return };
+        let Some(Transfer {
+            chunks,
+            mut import,
+            applied,
+        }) = self.transfer.take()
+        else {
+            return;
+        };
         chunks.for_each(|chunk| import.write(chunk.unwrap()).unwrap());
         let imported = import.finish().unwrap();
         assert_eq!(imported.applied(), applied);
         let before = self.rig.machine().applied().0;
-        let (flush, cleanup) = (self.rig.machine().start_flush(), self.rig.machine().take_cleanup());
+        let flush = self.rig.machine().start_flush();
+        let cleanup = self.rig.machine().take_cleanup();
         match self.rig.machine().install(imported) {
             Ok(()) => assert_eq!(self.rig.machine().applied().0, applied),
             Err(Fault::OutOfOrder { .. }) => assert!(applied < before, "{applied:?} {before:?}"),
@@ -75,13 +87,18 @@ impl Other {
         cleanup.map(|job| job.run().unwrap());
         self.rig.catch_up(rig);
         assert_eq!(self.rig.everything(), rig.everything());
-        assert_eq!(self.rig.reader().size().in_use.min(1), rig.reader().size().in_use.min(1));
+        assert_eq!(
+            self.rig.reader().size().in_use.min(1),
+            rig.reader().size().in_use.min(1)
+        );
     }
 }
 
 fn key() -> impl Strategy<Value = Bytes> {
-    let keys: [&'static [u8]; 12] =
-        [b"a", b"a\0", b"a\0\xff", b"ab", b"b", b"h/m", b"l/1", b"l/2", b"l/22", b"q/0", b"q/m", b"\xff"];
+    let keys: [&'static [u8]; 12] = [
+        b"a", b"a\0", b"a\0\xff", b"ab", b"b", b"h/m", b"l/1", b"l/2", b"l/22", b"q/0", b"q/m",
+        b"\xff",
+    ];
     prop::sample::select(keys.to_vec()).prop_map(Bytes::from_static)
 }
 
@@ -114,17 +131,20 @@ fn revision() -> impl Strategy<Value = Revision> {
 
 fn put() -> impl Strategy<Value = PutRequest> {
     let leases = prop_oneof![2 => Just(LeaseId::NONE), 1 => lease()];
-    (key(), value(), leases, any::<bool>(), 0..12).prop_map(|(key, value, lease, prev_kv, flags)| {
-        let (ignore_value, ignore_lease) = (flags & 3 == 3, flags & 12 == 8 && flags & 1 == 1);
-        PutRequest {
-            key,
-            value: if ignore_value { Bytes::new() } else { value },
-            lease: if ignore_lease { LeaseId::NONE } else { lease },
-            prev_kv,
-            ignore_value,
-            ignore_lease,
-        }
-    })
+    (key(), value(), leases, any::<bool>(), 0..12).prop_map(
+        |(key, value, lease, prev_kv, flags)| {
+            let ignore_value = flags & 3 == 3;
+            let ignore_lease = flags & 12 == 8 && flags & 1 == 1;
+            PutRequest {
+                key,
+                value: if ignore_value { Bytes::new() } else { value },
+                lease: if ignore_lease { LeaseId::NONE } else { lease },
+                prev_kv,
+                ignore_value,
+                ignore_lease,
+            }
+        },
+    )
 }
 
 fn delete() -> impl Strategy<Value = DeleteRequest> {
@@ -143,21 +163,32 @@ fn read() -> impl Strategy<Value = RangeRequest> {
     let filter = || prop_oneof![6 => Just(0), 1 => 1..20_i64].prop_map(Revision::new);
     let filters = (filter(), filter(), filter(), filter());
     let flags = (prop::bool::weighted(0.1), prop::bool::weighted(0.1));
-    (range(), -1..4_i64, revision(), order, target, flags, filters).prop_map(
-        |(range, limit, revision, order, target, (keys_only, count_only), filters)| RangeRequest {
-            limit,
-            revision,
-            order,
-            target,
-            keys_only,
-            count_only,
-            min_mod_revision: filters.0,
-            max_mod_revision: filters.1,
-            min_create_revision: filters.2,
-            max_create_revision: filters.3,
-            ..RangeRequest::new(range)
-        },
+    (
+        range(),
+        -1..4_i64,
+        revision(),
+        order,
+        target,
+        flags,
+        filters,
     )
+        .prop_map(
+            |(range, limit, revision, order, target, (keys_only, count_only), filters)| {
+                RangeRequest {
+                    limit,
+                    revision,
+                    order,
+                    target,
+                    keys_only,
+                    count_only,
+                    min_mod_revision: filters.0,
+                    max_mod_revision: filters.1,
+                    min_create_revision: filters.2,
+                    max_create_revision: filters.3,
+                    ..RangeRequest::new(range)
+                }
+            },
+        )
 }
 
 fn compare() -> impl Strategy<Value = Compare> {
@@ -176,20 +207,35 @@ fn compare() -> impl Strategy<Value = Compare> {
         value().prop_map(Operand::Value),
         Just(Operand::Unknown),
     ];
-    (range(), result, operand).prop_map(|(range, result, operand)| Compare { range, result, operand })
+    (range(), result, operand).prop_map(|(range, result, operand)| Compare {
+        range,
+        result,
+        operand,
+    })
 }
 
 fn txn() -> impl Strategy<Value = TxnRequest> {
-    let op =
-        prop_oneof![2 => read().prop_map(Op::Range), 4 => put().prop_map(Op::Put), 2 => delete().prop_map(Op::Delete)];
-    let inner = (vec(compare(), 0..2), vec(op.clone(), 0..3), vec(op.clone(), 0..3));
-    let inner = inner.prop_map(|(compares, success, failure)| Op::Txn(TxnRequest { compares, success, failure }));
+    let op = prop_oneof![2 => read().prop_map(Op::Range), 4 => put().prop_map(Op::Put), 2 => delete().prop_map(Op::Delete)];
+    let inner = (
+        vec(compare(), 0..2),
+        vec(op.clone(), 0..3),
+        vec(op.clone(), 0..3),
+    );
+    let inner = inner.prop_map(|(compares, success, failure)| {
+        Op::Txn(TxnRequest {
+            compares,
+            success,
+            failure,
+        })
+    });
     let op = prop_oneof![4 => op, 1 => inner];
-    (vec(compare(), 0..3), vec(op.clone(), 0..5), vec(op, 0..5)).prop_map(|(compares, success, failure)| TxnRequest {
-        compares,
-        success,
-        failure,
-    })
+    (vec(compare(), 0..3), vec(op.clone(), 0..5), vec(op, 0..5)).prop_map(
+        |(compares, success, failure)| TxnRequest {
+            compares,
+            success,
+            failure,
+        },
+    )
 }
 
 fn recipe() -> impl Strategy<Value = recipes::Command> {
@@ -197,26 +243,56 @@ fn recipe() -> impl Strategy<Value = recipes::Command> {
     let enqueue = prop_oneof![
         Just(Enqueue::TryOnly),
         Just(Enqueue::Enqueue { waiting_max: None }),
-        Just(Enqueue::Enqueue { waiting_max: Some(1) })
+        Just(Enqueue::Enqueue {
+            waiting_max: Some(1)
+        })
     ];
-    let claim = (prefix(), lease(), any::<bool>(), enqueue).prop_map(|(prefix, lease, is_new, enqueue)| {
-        let open = OpenSession { lease, ttl: 5, record: None };
-        let session = if is_new { Session::New(open) } else { Session::Existing(lease) };
-        recipes::Command::Claim(lock(prefix, session, enqueue))
-    });
+    let claim =
+        (prefix(), lease(), any::<bool>(), enqueue).prop_map(|(prefix, lease, is_new, enqueue)| {
+            let open = OpenSession {
+                lease,
+                ttl: 5,
+                record: None,
+            };
+            let session = if is_new {
+                Session::New(open)
+            } else {
+                Session::Existing(lease)
+            };
+            recipes::Command::Claim(lock(prefix, session, enqueue))
+        });
     let release = (prefix(), lease()).prop_map(|(prefix, lease)| {
-        recipes::Command::Release(Release { key: contender_key(prefix.as_bytes(), lease), token: None })
+        recipes::Command::Release(Release {
+            key: contender_key(prefix.as_bytes(), lease),
+            token: None,
+        })
     });
     // Two pairs of prefixes, of which one nests in the other.
     let queue = || prop::sample::select(vec![("q/", "h/"), ("q/0", "h/0")]);
     let send = (queue(), option::of(lease())).prop_map(|((messages, holds), delay)| {
-        let delay = delay.map(|lease| OpenSession { lease, ttl: 5, record: None });
-        recipes::Command::Send(Send { messages: messages.into(), holds: holds.into(), value: Bytes::new(), delay })
+        let delay = delay.map(|lease| OpenSession {
+            lease,
+            ttl: 5,
+            record: None,
+        });
+        recipes::Command::Send(Send {
+            messages: messages.into(),
+            holds: holds.into(),
+            value: Bytes::new(),
+            delay,
+        })
     });
     let take = (queue(), lease()).prop_map(|((messages, holds), lease)| {
-        let (dead, attempts_max) = (Bytes::from_static(b"dead/"), Bytes::from_static(b"b"));
+        let dead = Bytes::from_static(b"dead/");
+        let attempts_max = Bytes::from_static(b"b");
         let session = Session::Existing(lease);
-        recipes::Command::Take(Take { messages: messages.into(), holds: holds.into(), dead, attempts_max, session })
+        recipes::Command::Take(Take {
+            messages: messages.into(),
+            holds: holds.into(),
+            dead,
+            attempts_max,
+            session,
+        })
     });
     prop_oneof![3 => claim, 2 => release, 2 => send, 3 => take]
 }
@@ -254,10 +330,16 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 fn apply(rig: &mut Rig, reference: &mut Reference, commands: &[Command]) {
     let revision = reference.revision;
-    let expected: Vec<_> = commands.iter().map(|command| reference.reply(command)).collect();
+    let expected: Vec<_> = commands
+        .iter()
+        .map(|command| reference.reply(command))
+        .collect();
     let applied = rig.apply(commands.to_vec());
-    let is_compacted = commands.iter().any(|command| matches!(command, Command::Compact { .. }));
-    for ((mut reply, expected), command) in applied.replies.into_iter().zip(&expected).zip(commands) {
+    let is_compacted = commands
+        .iter()
+        .any(|command| matches!(command, Command::Compact { .. }));
+    for ((mut reply, expected), command) in applied.replies.into_iter().zip(&expected).zip(commands)
+    {
         if let (Command::Txn(txn), Ok(Outcome::Txn(response))) = (command, &mut reply.result) {
             if is_compacted && txn.reads_past() {
                 continue;
@@ -269,7 +351,10 @@ fn apply(rig: &mut Rig, reference: &mut Reference, commands: &[Command]) {
     assert_eq!(applied.batch.changes, reference.changes(revision.next()));
     assert_eq!(applied.batch.revision, reference.revision);
     assert_eq!(applied.batch.compact_revision, reference.compact_revision);
-    let granted = expected.iter().filter(|reply| matches!(reply.result, Ok(Outcome::LeaseGranted { .. }))).count();
+    let granted = expected
+        .iter()
+        .filter(|reply| matches!(reply.result, Ok(Outcome::LeaseGranted { .. })))
+        .count();
     assert!(applied.batch.leases.len() >= granted);
 }
 
@@ -286,12 +371,22 @@ fn compare_states(rig: &Rig, reference: &Reference) {
     let reader = rig.reader();
     assert_eq!(reader.revision(), reference.revision);
     assert_eq!(reader.compact_revision(), reference.compact_revision);
-    let leases: Vec<_> = reference.leases.iter().map(|(id, (ttl, remaining))| (*id, *ttl, *remaining)).collect();
+    let leases: Vec<_> = reference
+        .leases
+        .iter()
+        .map(|(id, (ttl, remaining))| (*id, *ttl, *remaining))
+        .collect();
     assert_eq!(reader.leases(), leases);
     for (id, ..) in leases {
         assert_eq!(rig.keys_of(id), reference.keys_of(id));
-        let attached = reference.keys_of(id).into_iter().filter_map(|key| reference.get(&key, reference.revision));
-        assert_eq!(reader.size_on_lease(id), attached.map(|kv| DataSize::of(&kv)).sum());
+        let attached = reference
+            .keys_of(id)
+            .into_iter()
+            .filter_map(|key| reference.get(&key, reference.revision));
+        assert_eq!(
+            reader.size_on_lease(id),
+            attached.map(|kv| DataSize::of(&kv)).sum()
+        );
     }
     let first = reference.compact_revision.max(Revision::FIRST);
     let all = KeyRange::From(Bytes::from_static(b"\0"));
@@ -299,23 +394,35 @@ fn compare_states(rig: &Rig, reference: &Reference) {
         let revision = Revision::new(at);
         compare_reads(rig, reference, &RangeRequest::new(all.clone()).at(revision));
         for key in [&b"a"[..], b"a\0", b"l/1", b"nothing"] {
-            assert_eq!(reader.get_at(key, revision).unwrap(), reference.get(key, revision));
+            assert_eq!(
+                reader.get_at(key, revision).unwrap(),
+                reference.get(key, revision)
+            );
         }
     }
     let changes = without_previous(reader.changes(first, usize::MAX).unwrap());
     assert_eq!(changes, without_previous(reference.changes(first)));
     if reference.compact_revision > Revision::FIRST {
         let below = reference.compact_revision.previous();
-        assert!(matches!(reader.changes(below, 1), Err(ReadError::Rejected(Rejection::Compacted))));
+        assert!(matches!(
+            reader.changes(below, 1),
+            Err(ReadError::Rejected(Rejection::Compacted))
+        ));
     }
     let live = reference.range(&RangeRequest::new(all)).unwrap().kvs;
     let bytes: usize = live.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
     assert!(reader.size().in_use <= bytes as u64);
-    assert_eq!(reader.size_within(&KeyRange::From(Bytes::from_static(b"\0"))), live.iter().map(DataSize::of).sum());
+    assert_eq!(
+        reader.size_within(&KeyRange::From(Bytes::from_static(b"\0"))),
+        live.iter().map(DataSize::of).sum()
+    );
 }
 
 fn run([mut rig, other]: [Rig; 2], steps: &[Step]) -> Rig {
-    let mut other = Other { rig: other, transfer: None };
+    let mut other = Other {
+        rig: other,
+        transfer: None,
+    };
     let mut reference = Reference::new();
     let mut frozen = None;
     for step in steps {
@@ -356,7 +463,12 @@ fn run([mut rig, other]: [Rig; 2], steps: &[Step]) -> Rig {
 }
 
 fn runner(cases: u32) -> TestRunner {
-    let config = Config { cases, failure_persistence: None, max_shrink_iters: 2_000, ..Config::default() };
+    let config = Config {
+        cases,
+        failure_persistence: None,
+        max_shrink_iters: 2_000,
+        ..Config::default()
+    };
     TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &[7; 32]))
 }
 
@@ -373,7 +485,10 @@ fn programs_in_memory_agree_with_the_reference() {
 fn programs_on_disk_agree_with_the_reference_and_with_any_flush_schedule() {
     let result = runner(12).run(&steps(), |steps| {
         let disk = run([Rig::on_disk(), Rig::in_memory()], &steps);
-        let unflushed: Vec<_> = steps.into_iter().filter(|step| matches!(step, Step::Apply(_))).collect();
+        let unflushed: Vec<_> = steps
+            .into_iter()
+            .filter(|step| matches!(step, Step::Apply(_)))
+            .collect();
         let memory = run([Rig::in_memory(), Rig::in_memory()], &unflushed);
         assert_eq!(disk.everything(), memory.everything());
         Ok(())

@@ -14,8 +14,8 @@ use crate::{Entries, Fault, Machine, MemoryPlace, MemoryStorage, Options, Reader
 
 type Hook = Box<dyn FnOnce() + Send>;
 
-/// Runs a hook when a reader has loaded the layers but has no view yet, when it reads a range, or when a group is in
-/// the store but not yet in the layers.
+/// Runs a hook when a reader has loaded the layers but has no view yet, when it reads a range, or
+/// when a group is in the store but not yet in the layers.
 #[derive(Default)]
 struct Hooked {
     inner: MemoryStorage,
@@ -30,7 +30,10 @@ impl Storage for Hooked {
         if let Some(hook) = hook {
             hook();
         }
-        Arc::new(HookedView { inner: self.inner.view(), before_range: Arc::clone(&self.before_range) })
+        Arc::new(HookedView {
+            inner: self.inner.view(),
+            before_range: Arc::clone(&self.before_range),
+        })
     }
 
     fn ingest(&self, group: &mut dyn Iterator<Item = Edit>) -> Result<(), Fault> {
@@ -82,9 +85,23 @@ impl Setup {
     /// In the store: k at version 3, and d deleted. In memory: k at version 4, and e, which is new.
     fn new() -> Self {
         let storage = Arc::new(Hooked::default());
-        let machine = Machine::open(Arc::new(MemoryPlace::over(storage.clone())), Options::default()).unwrap();
-        let setup = Self { storage, reader: machine.reader(), machine: Arc::new(Mutex::new((machine, 0))) };
-        setup.apply([put("k", "1"), put("k", "2"), put("d", ""), put("k", "3"), delete("d", "")]);
+        let machine = Machine::open(
+            Arc::new(MemoryPlace::over(storage.clone())),
+            Options::default(),
+        )
+        .unwrap();
+        let setup = Self {
+            storage,
+            reader: machine.reader(),
+            machine: Arc::new(Mutex::new((machine, 0))),
+        };
+        setup.apply([
+            put("k", "1"),
+            put("k", "2"),
+            put("d", ""),
+            put("k", "3"),
+            delete("d", ""),
+        ]);
         setup.flush();
         setup.apply([put("k", "4"), put("e", "")]);
         setup
@@ -111,12 +128,21 @@ impl Setup {
         }
     }
 
-    /// The values that a reader finds: k, the number of keys, the newest revision, and the number of changes.
+    /// The values that a reader finds: k, the number of keys, the newest revision, and the number
+    /// of changes.
     fn look(&self) -> (String, i64, i64, usize) {
         let all = self.reader.range(&read("\0", "\0")).unwrap();
         let k = all.kvs.iter().find(|kv| kv.key == "k").unwrap();
-        let changes = self.reader.changes(self.reader.compact_revision(), usize::MAX).unwrap();
-        (String::from_utf8_lossy(&k.value).into_owned(), all.count, all.revision.get(), changes.len())
+        let changes = self
+            .reader
+            .changes(self.reader.compact_revision(), usize::MAX)
+            .unwrap();
+        (
+            String::from_utf8_lossy(&k.value).into_owned(),
+            all.count,
+            all.revision.get(),
+            changes.len(),
+        )
     }
 }
 
@@ -129,13 +155,16 @@ fn whatever_happens_before_a_reader_opens_its_view_it_sees_its_revision() {
             setup.apply([put("k", "5"), put("f", ""), delete("e", "")]);
             setup.flush();
         }),
-        ("two flushes with writes before, between and after", |setup| {
-            setup.apply([put("k", "5"), delete("e", "")]);
-            setup.flush();
-            setup.apply([delete("k", ""), put("f", "")]);
-            setup.flush();
-            setup.apply([put("k", "6")]);
-        }),
+        (
+            "two flushes with writes before, between and after",
+            |setup| {
+                setup.apply([put("k", "5"), delete("e", "")]);
+                setup.flush();
+                setup.apply([delete("k", ""), put("f", "")]);
+                setup.flush();
+                setup.apply([put("k", "6")]);
+            },
+        ),
         ("a flush that has begun", |setup| {
             setup.apply([put("k", "5")]);
             drop(setup.machine.lock().0.start_flush());
@@ -158,14 +187,22 @@ fn whatever_happens_before_a_reader_opens_its_view_it_sees_its_revision() {
             let setup = Setup::new();
             let late = setup.clone();
             *setup.storage.before_view.lock() = Some(Box::new(move || meanwhile(&late)));
-            let found = setup.reader.get_at(key.as_bytes(), Revision::ZERO).unwrap().unwrap();
+            let found = setup
+                .reader
+                .get_at(key.as_bytes(), Revision::ZERO)
+                .unwrap()
+                .unwrap();
             assert_eq!(found.value, single, "{name}");
         }
         let setup = Setup::new();
         let expected = setup.reader.changes(Revision::new(8), usize::MAX).unwrap();
         let late = setup.clone();
         *setup.storage.before_view.lock() = Some(Box::new(move || meanwhile(&late)));
-        assert_eq!(setup.reader.changes(Revision::new(8), usize::MAX).unwrap(), expected, "{name}");
+        assert_eq!(
+            setup.reader.changes(Revision::new(8), usize::MAX).unwrap(),
+            expected,
+            "{name}"
+        );
     }
 }
 
@@ -179,7 +216,10 @@ fn a_compaction_before_a_reader_opens_its_view_makes_it_start_again() {
         late.clean();
     }));
     let found = setup.reader.range(&read("k", "")).unwrap();
-    assert_eq!((&found.kvs[0].value[..], found.revision.get()), (&b"6"[..], 10));
+    assert_eq!(
+        (&found.kvs[0].value[..], found.revision.get()),
+        (&b"6"[..], 10)
+    );
 
     let late = setup.clone();
     *setup.storage.before_view.lock() = Some(Box::new(move || {
@@ -187,7 +227,13 @@ fn a_compaction_before_a_reader_opens_its_view_makes_it_start_again() {
         late.flush();
         late.clean();
     }));
-    assert!(setup.reader.range(&read("k", "").at(Revision::new(10))).is_err(), "refused, not answered wrongly");
+    assert!(
+        setup
+            .reader
+            .range(&read("k", "").at(Revision::new(10)))
+            .is_err(),
+        "refused, not answered wrongly"
+    );
 }
 
 #[test]
@@ -200,9 +246,13 @@ fn a_flush_that_is_in_the_store_and_still_in_the_layers_is_seen_once() {
     *setup.storage.after_ingest.lock() = Some(Box::new(move || {
         assert_eq!(beside.look(), expected);
         for revision in 2..=8 {
-            let old = RangeRequest::new(model::KeyRange::Single("k".into())).at(Revision::new(revision));
+            let old =
+                RangeRequest::new(model::KeyRange::Single("k".into())).at(Revision::new(revision));
             let version = beside.reader.range(&old).unwrap().kvs[0].version;
-            assert_eq!(version, [1, 2, 2, 3, 3, 4, 4][usize::try_from(revision).unwrap() - 2]);
+            assert_eq!(
+                version,
+                [1, 2, 2, 3, 3, 4, 4][usize::try_from(revision).unwrap() - 2]
+            );
         }
         checked.store(true, Ordering::Relaxed);
     }));
@@ -224,17 +274,28 @@ fn a_checksum_of_everything_keeps_no_writer_waiting() {
     assert!(is_free.load(Ordering::Relaxed));
 }
 
-/// The writer keeps two accounts whose sum never changes, the number of keys constant, and their values in step with the revision.
+/// The writer keeps two accounts whose sum never changes, the number of keys constant, and their
+/// values in step with the revision.
 #[test]
 fn readers_never_see_a_torn_revision() {
     const ROUNDS: i64 = 250;
     for mut rig in Rig::both() {
         let transfer = |round: i64| {
             let write = |key: &str, value: i64| Op::Put(put_request(key, &value.to_string()));
-            let swap = if round % 2 == 0 { ("x", "y") } else { ("y", "x") };
-            let mut ops =
-                vec![write("a", round), write("b", -round), Op::Put(put_request(&format!("s/{}", swap.0), ""))];
-            ops.push(Op::Delete(super::rig::delete_request(&format!("s/{}", swap.1), "")));
+            let swap = if round % 2 == 0 {
+                ("x", "y")
+            } else {
+                ("y", "x")
+            };
+            let mut ops = vec![
+                write("a", round),
+                write("b", -round),
+                Op::Put(put_request(&format!("s/{}", swap.0), "")),
+            ];
+            ops.push(Op::Delete(super::rig::delete_request(
+                &format!("s/{}", swap.1),
+                "",
+            )));
             Command::Txn(txn(ops))
         };
         rig.ok(transfer(0));
@@ -264,9 +325,17 @@ fn check_until(reader: &Reader, is_done: &AtomicBool) {
     let mut newest = Revision::ZERO;
     while !is_done.load(Ordering::Relaxed) {
         let seen = reader.range(&read("\0", "\0")).unwrap();
-        let number = |at: usize| String::from_utf8_lossy(&seen.kvs[at].value).parse::<i64>().unwrap();
+        let number = |at: usize| {
+            String::from_utf8_lossy(&seen.kvs[at].value)
+                .parse::<i64>()
+                .unwrap()
+        };
         assert_eq!((seen.count, number(0) + number(1)), (3, 0), "{seen:?}");
-        assert!(seen.kvs.iter().all(|kv| kv.mod_revision == seen.revision || kv.key.starts_with(b"s/")));
+        assert!(
+            seen.kvs
+                .iter()
+                .all(|kv| kv.mod_revision == seen.revision || kv.key.starts_with(b"s/"))
+        );
         assert!(seen.revision >= newest);
         newest = seen.revision;
         // An older revision, unless a compaction comes in between.
@@ -277,8 +346,17 @@ fn check_until(reader: &Reader, is_done: &AtomicBool) {
         }
         if let Ok(changes) = reader.changes(old, usize::MAX) {
             let revisions: Vec<i64> = changes.iter().map(|change| change.revision.get()).collect();
-            assert!(revisions.iter().copied().eq(old.get()..old.get() + revisions.len() as i64), "no gap");
-            assert!(changes.iter().all(|change| change.events.len() >= 3), "every change whole");
+            assert!(
+                revisions
+                    .iter()
+                    .copied()
+                    .eq(old.get()..old.get() + revisions.len() as i64),
+                "no gap"
+            );
+            assert!(
+                changes.iter().all(|change| change.events.len() >= 3),
+                "every change whole"
+            );
         }
     }
 }
@@ -289,7 +367,10 @@ fn a_wide_delete_hides_older_versions_and_no_newer_ones() {
         let keys = ["a", "b", "c", "d", "e", "f"];
         rig.apply(keys[..3].iter().map(|key| put(key, "old")));
         rig.flush();
-        let full = rig.apply(keys[3..].iter().map(|key| put(key, "old"))).batch.revision;
+        let full = rig
+            .apply(keys[3..].iter().map(|key| put(key, "old")))
+            .batch
+            .revision;
         let empty = rig.reply(delete("a", "z")).revision;
         let rewritten = rig.put("e", "new");
         let emptied_again = rig.reply(delete("a", "z")).revision;
@@ -297,8 +378,16 @@ fn a_wide_delete_hides_older_versions_and_no_newer_ones() {
         for _ in 0..2 {
             let reader = rig.reader();
             let keys_at = |revision| {
-                let kvs = reader.range(&RangeRequest { revision, ..read("a", "z") }).unwrap().kvs;
-                let singly = b"abcdefg".iter().filter_map(|key| reader.get_at(&[*key], revision).unwrap());
+                let kvs = reader
+                    .range(&RangeRequest {
+                        revision,
+                        ..read("a", "z")
+                    })
+                    .unwrap()
+                    .kvs;
+                let singly = b"abcdefg"
+                    .iter()
+                    .filter_map(|key| reader.get_at(&[*key], revision).unwrap());
                 assert!(singly.eq(kvs.iter().cloned()), "at {revision}");
                 String::from_utf8(kvs.iter().flat_map(|kv| kv.key.to_vec()).collect()).unwrap()
             };

@@ -7,7 +7,13 @@ use crate::{Fault, Rebuild, RevisionBump};
 
 fn origin() -> Rig {
     let mut rig = Rig::in_memory();
-    rig.apply([grant(1), grant(2), put_leased("leased", 1), put_leased("moved", 1), put_leased("moved", 2)]);
+    rig.apply([
+        grant(1),
+        grant(2),
+        put_leased("leased", 1),
+        put_leased("moved", 1),
+        put_leased("moved", 2),
+    ]);
     rig.apply((0..100).map(|n| put(&format!("k{}", n % 7), &n.to_string())));
     rig.ok(delete("k1", "k3"));
     rig.put("k1", "again");
@@ -41,7 +47,11 @@ fn to_clients_it_is_the_same() {
     let origin = origin();
     let mut rig = taken_in(retold(&origin));
     assert_eq!(rig.machine().applied().0, Some(log_id(9)));
-    assert_eq!(rig.everything().0, origin.everything().0, "every version of every key");
+    assert_eq!(
+        rig.everything().0,
+        origin.everything().0,
+        "every version of every key"
+    );
     assert_eq!(rig.everything().2, origin.everything().2);
     assert_eq!(rig.reader().size().in_use, origin.reader().size().in_use);
     assert_eq!(rig.keys_of(LeaseId::new(1)), ["leased"]);
@@ -49,7 +59,11 @@ fn to_clients_it_is_the_same() {
     assert!(origin.stored(0x30) > 10);
     assert_eq!(rig.stored(0x30), origin.stored(0x30));
     rig.restart();
-    assert_eq!(rig.everything(), taken_in(retold(&origin)).everything(), "it was durable");
+    assert_eq!(
+        rig.everything(),
+        taken_in(retold(&origin)).everything(),
+        "it was durable"
+    );
 }
 
 #[test]
@@ -58,7 +72,10 @@ fn events_out_of_order_and_without_a_key_are_refused() {
     let mut rebuild = Rebuild::new(Revision::ZERO);
     rebuild.event(event.clone(), 1).unwrap();
     for sub in [0, 1] {
-        assert!(matches!(rebuild.event(event.clone(), sub), Err(Fault::Damaged(_))), "{sub}");
+        assert!(
+            matches!(rebuild.event(event.clone(), sub), Err(Fault::Damaged(_))),
+            "{sub}"
+        );
     }
     let mut nameless = event;
     nameless.kv.key.clear();
@@ -72,10 +89,19 @@ fn a_revision_is_set_forward_in_the_store() {
     let before = rig.reader().revision().get();
     rig.close();
     RevisionBump(1000).apply(&*rig.place).unwrap();
-    assert!(matches!(RevisionBump(i64::MAX.unsigned_abs()).apply(&*rig.place), Err(Fault::Damaged(_))));
+    assert!(matches!(
+        RevisionBump(i64::MAX.unsigned_abs()).apply(&*rig.place),
+        Err(Fault::Damaged(_))
+    ));
     rig.restart();
     let reader = rig.reader();
     let forward = Revision::new(before + 1000);
-    assert_eq!((reader.revision(), reader.compact_revision()), (forward, forward));
-    assert_eq!(reader.get_at(b"k1", Revision::ZERO).unwrap().unwrap().value, "again");
+    assert_eq!(
+        (reader.revision(), reader.compact_revision()),
+        (forward, forward)
+    );
+    assert_eq!(
+        reader.get_at(b"k1", Revision::ZERO).unwrap().unwrap().value,
+        "again"
+    );
 }

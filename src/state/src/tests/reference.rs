@@ -1,15 +1,15 @@
 //! The reference: etcd's rules in their plainest form, with all versions of all keys.
 //!
-//! It shares only the vocabulary with the machine. Transactions work on a copy of everything, ranges scan all keys, and
-//! leases find their keys by a scan.
+//! It shares only the vocabulary with the machine. Transactions work on a copy of everything,
+//! ranges scan all keys, and leases find their keys by a scan.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use model::{
-    Change, Command, Compare, CompareResult, DeleteRequest, DeleteResponse, Event, EventKind, KeyRange, KeyValue,
-    LeaseId, Op, OpResponse, Operand, PutRequest, PutResponse, RangeRequest, RangeResponse, Rejection, Revision,
-    SortOrder, SortTarget, TxnRequest, TxnResponse,
+    Change, Command, Compare, CompareResult, DeleteRequest, DeleteResponse, Event, EventKind,
+    KeyRange, KeyValue, LeaseId, Op, OpResponse, Operand, PutRequest, PutResponse, RangeRequest,
+    RangeResponse, Rejection, Revision, SortOrder, SortTarget, TxnRequest, TxnResponse,
 };
 use recipes::{Ledger, Queue};
 
@@ -31,7 +31,10 @@ type Answer<T> = Result<T, Rejection>;
 
 impl Reference {
     pub(super) fn new() -> Self {
-        Self { revision: Revision::FIRST, ..Self::default() }
+        Self {
+            revision: Revision::FIRST,
+            ..Self::default()
+        }
     }
 
     pub(super) fn reply(&mut self, command: &Command) -> Reply {
@@ -46,12 +49,18 @@ impl Reference {
             }
             *self = next;
         }
-        Reply { revision: self.revision, result }
+        Reply {
+            revision: self.revision,
+            result,
+        }
     }
 
     /// Ends the leases whose own key has been deleted or moved by the events from `first` on.
     fn end_bound_leases(&mut self, first: usize) -> Answer<()> {
-        let written: Vec<Bytes> = self.events[first..].iter().map(|event| event.kv.key.clone()).collect();
+        let written: Vec<Bytes> = self.events[first..]
+            .iter()
+            .map(|event| event.kv.key.clone())
+            .collect();
         let is_over = |(key, lease): (&Bytes, &LeaseId)| {
             let is_gone = self.now(key).is_none_or(|kv| kv.lease != *lease);
             (is_gone && self.leases.contains_key(lease)).then(|| (key.clone(), *lease))
@@ -59,7 +68,11 @@ impl Reference {
         let mut over: Vec<(Bytes, LeaseId)> = self.bound.iter().filter_map(is_over).collect();
         over.sort_by_key(|(key, _)| written.iter().position(|other| other == key));
         for (_, lease) in &over {
-            if self.keys_of(*lease).iter().any(|key| self.is_written_now(key)) {
+            if self
+                .keys_of(*lease)
+                .iter()
+                .any(|key| self.is_written_now(key))
+            {
                 return Err(Rejection::LeaseNotFound);
             }
         }
@@ -89,7 +102,9 @@ impl Reference {
                 if *revision > self.revision {
                     return Err(Rejection::FutureRevision);
                 }
-                if revision < &self.compact_revision || (*revision == self.compact_revision && !is_first) {
+                if revision < &self.compact_revision
+                    || (*revision == self.compact_revision && !is_first)
+                {
                     return Err(Rejection::Compacted);
                 }
                 self.compact_revision = *revision;
@@ -108,7 +123,10 @@ impl Reference {
                 self.leases.remove(id).ok_or(Rejection::LeaseNotFound)?;
                 self.bound.retain(|_, lease| lease != id);
                 for key in self.keys_of(*id) {
-                    self.delete(&DeleteRequest { range: KeyRange::Single(key), prev_kv: false })?;
+                    self.delete(&DeleteRequest {
+                        range: KeyRange::Single(key),
+                        prev_kv: false,
+                    })?;
                 }
                 Ok(Outcome::LeaseRevoked)
             }
@@ -127,7 +145,9 @@ impl Reference {
             }
             Command::LeaseShorten { .. } => panic!("programs have no streams"),
             Command::Guarded { .. } => panic!("programs have no guards"),
-            Command::Alarm(_) | Command::Downgrade { .. } | Command::Cluster(_) => panic!("programs change no facts"),
+            Command::Alarm(_) | Command::Downgrade { .. } | Command::Cluster(_) => {
+                panic!("programs change no facts")
+            }
             Command::SetQuota(_) => panic!("programs have no quotas"),
             Command::RaiseLevel(_) => panic!("programs stay at their level"),
         }
@@ -135,7 +155,10 @@ impl Reference {
 
     pub(super) fn keys_of(&self, id: LeaseId) -> Vec<Bytes> {
         let all = self.live(&KeyRange::From(Bytes::new()), Revision::new(i64::MAX));
-        all.into_iter().filter(|kv| kv.lease == id).map(|kv| kv.key).collect()
+        all.into_iter()
+            .filter(|kv| kv.lease == id)
+            .map(|kv| kv.key)
+            .collect()
     }
 
     fn next(&self) -> Revision {
@@ -143,23 +166,40 @@ impl Reference {
     }
 
     fn is_written(&self) -> bool {
-        self.events.last().is_some_and(|event| event.kv.mod_revision == self.next())
+        self.events
+            .last()
+            .is_some_and(|event| event.kv.mod_revision == self.next())
     }
 
     fn is_written_now(&self, key: &[u8]) -> bool {
-        self.versions.get(key).is_some_and(|versions| versions.last().unwrap().0 == self.next())
+        self.versions
+            .get(key)
+            .is_some_and(|versions| versions.last().unwrap().0 == self.next())
     }
 
     fn header(&self) -> Revision {
-        if self.is_written() { self.next() } else { self.revision }
+        if self.is_written() {
+            self.next()
+        } else {
+            self.revision
+        }
     }
 
     pub(super) fn get(&self, key: &[u8], at: Revision) -> Option<KeyValue> {
-        self.versions.get(key)?.iter().rfind(|(revision, _)| *revision <= at)?.1.clone()
+        self.versions
+            .get(key)?
+            .iter()
+            .rfind(|(revision, _)| *revision <= at)?
+            .1
+            .clone()
     }
 
     fn live(&self, range: &KeyRange, at: Revision) -> Vec<KeyValue> {
-        self.versions.keys().filter(|key| range.contains(key)).filter_map(|key| self.get(key, at)).collect()
+        self.versions
+            .keys()
+            .filter(|key| range.contains(key))
+            .filter_map(|key| self.get(key, at))
+            .collect()
     }
 
     fn now(&self, key: &[u8]) -> Option<KeyValue> {
@@ -169,13 +209,20 @@ impl Reference {
     fn write(&mut self, kind: EventKind, kv: KeyValue) {
         let version = Some(kv.clone()).filter(|_| kind == EventKind::Put);
         let previous = self.now(&kv.key);
-        self.versions.entry(kv.key.clone()).or_default().push((kv.mod_revision, version));
+        self.versions
+            .entry(kv.key.clone())
+            .or_default()
+            .push((kv.mod_revision, version));
         self.events.push(Event { kind, kv, previous });
     }
 
     fn check_lease(&self, put: &PutRequest) -> Answer<()> {
         let is_known = put.lease == LeaseId::NONE || self.leases.contains_key(&put.lease);
-        if is_known { Ok(()) } else { Err(Rejection::LeaseNotFound) }
+        if is_known {
+            Ok(())
+        } else {
+            Err(Rejection::LeaseNotFound)
+        }
     }
 
     fn put(&mut self, put: &PutRequest) -> Answer<PutResponse> {
@@ -186,17 +233,31 @@ impl Reference {
         if before.is_none() && (put.ignore_value || put.ignore_lease) {
             return Err(Rejection::KeyNotFound);
         }
-        let old = before.clone().unwrap_or(KeyValue { create_revision: self.next(), ..KeyValue::default() });
+        let old = before.clone().unwrap_or(KeyValue {
+            create_revision: self.next(),
+            ..KeyValue::default()
+        });
         let kv = KeyValue {
             key: put.key.clone(),
-            value: if put.ignore_value { old.value } else { put.value.clone() },
+            value: if put.ignore_value {
+                old.value
+            } else {
+                put.value.clone()
+            },
             create_revision: old.create_revision,
             mod_revision: self.next(),
             version: old.version + 1,
-            lease: if put.ignore_lease { old.lease } else { put.lease },
+            lease: if put.ignore_lease {
+                old.lease
+            } else {
+                put.lease
+            },
         };
         self.write(EventKind::Put, kv);
-        Ok(PutResponse { revision: self.next(), previous: before.filter(|_| put.prev_kv) })
+        Ok(PutResponse {
+            revision: self.next(),
+            previous: before.filter(|_| put.prev_kv),
+        })
     }
 
     fn delete(&mut self, delete: &DeleteRequest) -> Answer<DeleteResponse> {
@@ -205,12 +266,20 @@ impl Reference {
             if victim.mod_revision == self.next() {
                 return Err(Rejection::DuplicateKey);
             }
-            let kv = KeyValue { key: victim.key.clone(), mod_revision: self.next(), ..KeyValue::default() };
+            let kv = KeyValue {
+                key: victim.key.clone(),
+                mod_revision: self.next(),
+                ..KeyValue::default()
+            };
             self.write(EventKind::Delete, kv);
         }
         let deleted = victims.len() as i64;
         let previous = if delete.prev_kv { victims } else { Vec::new() };
-        Ok(DeleteResponse { revision: self.header(), deleted, previous })
+        Ok(DeleteResponse {
+            revision: self.header(),
+            deleted,
+            previous,
+        })
     }
 
     pub(super) fn check_revision(&self, revision: Revision) -> Answer<()> {
@@ -224,20 +293,38 @@ impl Reference {
 
     pub(super) fn range(&self, request: &RangeRequest) -> Answer<RangeResponse> {
         self.check_revision(request.revision)?;
-        let at = if request.revision > Revision::ZERO { request.revision } else { Revision::new(i64::MAX) };
+        let at = if request.revision > Revision::ZERO {
+            request.revision
+        } else {
+            Revision::new(i64::MAX)
+        };
         let all = self.live(&request.range, at);
-        let mut response =
-            RangeResponse { revision: self.header(), count: all.len() as i64, ..RangeResponse::default() };
+        let mut response = RangeResponse {
+            revision: self.header(),
+            count: all.len() as i64,
+            ..RangeResponse::default()
+        };
         if request.count_only {
             return Ok(response);
         }
         let is_off = |bound: Revision| bound == Revision::ZERO;
         let mut kvs = all.clone();
-        kvs.retain(|kv| is_off(request.min_mod_revision) || kv.mod_revision >= request.min_mod_revision);
-        kvs.retain(|kv| is_off(request.max_mod_revision) || kv.mod_revision <= request.max_mod_revision);
-        kvs.retain(|kv| is_off(request.min_create_revision) || kv.create_revision >= request.min_create_revision);
-        kvs.retain(|kv| is_off(request.max_create_revision) || kv.create_revision <= request.max_create_revision);
-        let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        kvs.retain(|kv| {
+            is_off(request.min_mod_revision) || kv.mod_revision >= request.min_mod_revision
+        });
+        kvs.retain(|kv| {
+            is_off(request.max_mod_revision) || kv.mod_revision <= request.max_mod_revision
+        });
+        kvs.retain(|kv| {
+            is_off(request.min_create_revision) || kv.create_revision >= request.min_create_revision
+        });
+        kvs.retain(|kv| {
+            is_off(request.max_create_revision) || kv.create_revision <= request.max_create_revision
+        });
+        let limit = usize::try_from(request.limit)
+            .ok()
+            .filter(|limit| *limit > 0)
+            .unwrap_or(usize::MAX);
         let bounds = [
             request.min_mod_revision,
             request.max_mod_revision,
@@ -260,12 +347,18 @@ impl Reference {
             kvs.reverse();
             match request.target {
                 SortTarget::Key => {}
-                SortTarget::Version => kvs.chunk_by_mut(|a, b| a.version == b.version).for_each(<[_]>::reverse),
-                SortTarget::Create => {
-                    kvs.chunk_by_mut(|a, b| a.create_revision == b.create_revision).for_each(<[_]>::reverse)
-                }
-                SortTarget::Mod => kvs.chunk_by_mut(|a, b| a.mod_revision == b.mod_revision).for_each(<[_]>::reverse),
-                SortTarget::Value => kvs.chunk_by_mut(|a, b| a.value == b.value).for_each(<[_]>::reverse),
+                SortTarget::Version => kvs
+                    .chunk_by_mut(|a, b| a.version == b.version)
+                    .for_each(<[_]>::reverse),
+                SortTarget::Create => kvs
+                    .chunk_by_mut(|a, b| a.create_revision == b.create_revision)
+                    .for_each(<[_]>::reverse),
+                SortTarget::Mod => kvs
+                    .chunk_by_mut(|a, b| a.mod_revision == b.mod_revision)
+                    .for_each(<[_]>::reverse),
+                SortTarget::Value => kvs
+                    .chunk_by_mut(|a, b| a.value == b.value)
+                    .for_each(<[_]>::reverse),
             }
         }
         kvs.truncate(limit);
@@ -278,15 +371,26 @@ impl Reference {
 
     /// Every change since `from`, with the previous versions.
     pub(super) fn changes(&self, from: Revision) -> Vec<Change> {
-        let groups = self.events.chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision);
-        let changes =
-            groups.map(|events| Change { revision: events[0].kv.mod_revision, events: events.to_vec().into() });
+        let groups = self
+            .events
+            .chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision);
+        let changes = groups.map(|events| Change {
+            revision: events[0].kv.mod_revision,
+            events: events.to_vec().into(),
+        });
         changes.filter(|change| change.revision >= from).collect()
     }
 
     fn branch<'t>(&self, txn: &'t TxnRequest) -> (bool, &'t [Op]) {
         let succeeded = txn.compares.iter().all(|compare| self.holds(compare));
-        (succeeded, if succeeded { &txn.success } else { &txn.failure })
+        (
+            succeeded,
+            if succeeded {
+                &txn.success
+            } else {
+                &txn.failure
+            },
+        )
     }
 
     /// The first error among the operations that would run, in their order.
@@ -318,7 +422,11 @@ impl Reference {
                 Op::Txn(txn) => OpResponse::Txn(self.txn(txn, before)?),
             });
         }
-        Ok(TxnResponse { revision: Revision::ZERO, succeeded, responses })
+        Ok(TxnResponse {
+            revision: Revision::ZERO,
+            succeeded,
+            responses,
+        })
     }
 
     fn holds(&self, compare: &Compare) -> bool {
@@ -372,7 +480,10 @@ impl Ledger for Reference {
         let all = self.live(&KeyRange::prefix(messages.clone()), Revision::new(i64::MAX));
         self.queue = Queue::default();
         for message in all {
-            if self.now(&[holds, &message.key[messages.len()..]].concat()).is_none() {
+            if self
+                .now(&[holds, &message.key[messages.len()..]].concat())
+                .is_none()
+            {
                 self.queue.join(&message);
             }
         }
@@ -388,11 +499,27 @@ impl Ledger for Reference {
     }
 
     fn put(&mut self, key: Bytes, value: Bytes, lease: LeaseId) -> Answer<()> {
-        Self::put(self, &PutRequest { key, value, lease, ..PutRequest::default() }).map(drop)
+        Self::put(
+            self,
+            &PutRequest {
+                key,
+                value,
+                lease,
+                ..PutRequest::default()
+            },
+        )
+        .map(drop)
     }
 
     fn delete(&mut self, key: &Bytes) -> Answer<()> {
-        Self::delete(self, &DeleteRequest { range: KeyRange::Single(key.clone()), prev_kv: false }).map(drop)
+        Self::delete(
+            self,
+            &DeleteRequest {
+                range: KeyRange::Single(key.clone()),
+                prev_kv: false,
+            },
+        )
+        .map(drop)
     }
 
     fn time_ms(&self) -> u64 {
@@ -415,7 +542,12 @@ impl Ledger for Reference {
             bytes += kv.value.len();
             fits
         };
-        Ok(self.live(range, Revision::new(i64::MAX)).into_iter().take(limit).take_while(fits).collect())
+        Ok(self
+            .live(range, Revision::new(i64::MAX))
+            .into_iter()
+            .take(limit)
+            .take_while(fits)
+            .collect())
     }
 
     fn has_written(&self, key: &Bytes) -> bool {

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{
-    Change, Command, DeleteRequest, Identity, KeyRange, LeaseId, LogId, LogIndex, Op, Proposal, PutRequest,
-    RangeRequest, Rejection, Revision, Term, TxnRequest,
+    Change, Command, DeleteRequest, Identity, KeyRange, LeaseId, LogId, LogIndex, Op, Proposal,
+    PutRequest, RangeRequest, Rejection, Revision, Term, TxnRequest,
 };
 use recipes::{Claim, Enqueue, Session};
 use tempfile::TempDir;
 
 use crate::{
-    Applied, Entry, Fault, FjallPlace, Import, Imported, Machine, MemoryPlace, Options, Outcome, Payload, Reader,
-    Reply, Storage, StorePlace,
+    Applied, Entry, Fault, FjallPlace, Import, Imported, Machine, MemoryPlace, Options, Outcome,
+    Payload, Reader, Reply, Storage, StorePlace,
 };
 
 /// Deletes the directory of a test on disk.
@@ -28,7 +28,9 @@ pub(super) struct Rig {
 }
 
 /// Options with a flush size that a few writes reach.
-const OPTIONS: Options = Options { flush_bytes: 4 * 1024 };
+const OPTIONS: Options = Options {
+    flush_bytes: 4 * 1024,
+};
 
 impl Rig {
     pub(super) fn in_memory() -> Self {
@@ -48,7 +50,12 @@ impl Rig {
 
     fn over(place: Arc<dyn StorePlace>, disk: Disk) -> Self {
         let machine = Machine::open(Arc::clone(&place), OPTIONS).unwrap();
-        Self { machine: Some(machine), place, disk, log: Vec::new() }
+        Self {
+            machine: Some(machine),
+            place,
+            disk,
+            log: Vec::new(),
+        }
     }
 
     /// Returns a rig on a storage that may have data already.
@@ -58,7 +65,10 @@ impl Rig {
 
     /// Applies the entries of another machine's log that this one lacks.
     pub(super) fn replay(&mut self, commands: &[Command]) {
-        self.log = (0..).zip(commands).map(|(index, command)| entry(index, command.clone())).collect();
+        self.log = (0..)
+            .zip(commands)
+            .map(|(index, command)| entry(index, command.clone()))
+            .collect();
         self.crash();
     }
 
@@ -69,13 +79,23 @@ impl Rig {
 
     /// The path of the current store.
     fn store_path(&self) -> PathBuf {
-        self.path().join(std::fs::read_to_string(self.path().join("current")).unwrap().trim())
+        self.path().join(
+            std::fs::read_to_string(self.path().join("current"))
+                .unwrap()
+                .trim(),
+        )
     }
 
     /// Files with flushed data.
     pub(super) fn tables(&self) -> Vec<PathBuf> {
-        let tables = (1..=3).map(|partition| self.store_path().join(format!("keyspaces/{partition}/tables")));
-        tables.flat_map(|tables| std::fs::read_dir(tables).unwrap()).map(|file| file.unwrap().path()).collect()
+        let tables = (1..=3).map(|partition| {
+            self.store_path()
+                .join(format!("keyspaces/{partition}/tables"))
+        });
+        tables
+            .flat_map(|tables| std::fs::read_dir(tables).unwrap())
+            .map(|file| file.unwrap().path())
+            .collect()
     }
 
     pub(super) fn close(&mut self) {
@@ -96,13 +116,18 @@ impl Rig {
 
     /// The keys attached to a lease, in byte order.
     pub(super) fn keys_of(&self, lease: LeaseId) -> Vec<Bytes> {
-        self.reader().look_at_lease_keys(lease, |keys| keys.iter().cloned().collect()).unwrap()
+        self.reader()
+            .look_at_lease_keys(lease, |keys| keys.iter().cloned().collect())
+            .unwrap()
     }
 
     /// Applies commands as one group.
     pub(super) fn apply(&mut self, commands: impl IntoIterator<Item = Command>) -> Applied {
         let first = self.log.len() as u64;
-        let entries: Vec<Entry> = (first..).zip(commands).map(|(index, command)| entry(index, command)).collect();
+        let entries: Vec<Entry> = (first..)
+            .zip(commands)
+            .map(|(index, command)| entry(index, command))
+            .collect();
         self.log.extend(entries.clone());
         self.machine().apply(entries).unwrap()
     }
@@ -122,8 +147,17 @@ impl Rig {
     /// Applies one command without a turn, in a group of its own. All other commands have a turn.
     pub(super) fn reply_without_turn(&mut self, command: Command) -> Reply {
         let id = self.log.len() as u64;
-        let proposal = Proposal { id, proposed_at_ms: 0, identity: Identity::default(), command, has_turn: false };
-        let entry = Entry { log_id: log_id(id), payload: Payload::Command(proposal.encode()) };
+        let proposal = Proposal {
+            id,
+            proposed_at_ms: 0,
+            identity: Identity::default(),
+            command,
+            has_turn: false,
+        };
+        let entry = Entry {
+            log_id: log_id(id),
+            payload: Payload::Command(proposal.encode()),
+        };
         self.log.push(entry.clone());
         self.machine().apply(vec![entry]).unwrap().replies.remove(0)
     }
@@ -159,8 +193,18 @@ impl Rig {
 
     /// Applies the next entries of the log that the machine has not applied yet.
     pub(super) fn replay_at_most(&mut self, count: usize) {
-        let next = self.machine().applied().0.map_or(0, |applied| applied.index.get() + 1);
-        let lost = self.log.iter().skip(usize::try_from(next).unwrap()).take(count).cloned().collect::<Vec<_>>();
+        let next = self
+            .machine()
+            .applied()
+            .0
+            .map_or(0, |applied| applied.index.get() + 1);
+        let lost = self
+            .log
+            .iter()
+            .skip(usize::try_from(next).unwrap())
+            .take(count)
+            .cloned()
+            .collect::<Vec<_>>();
         if !lost.is_empty() {
             self.machine().apply(lost).unwrap();
         }
@@ -193,22 +237,39 @@ impl Rig {
 
     /// Number of records with this tag in the storage.
     pub(super) fn stored(&self, tag: u8) -> usize {
-        self.storage().view().range(Bound::Included(&[tag]), Bound::Excluded(&[tag + 1])).count()
+        self.storage()
+            .view()
+            .range(Bound::Included(&[tag]), Bound::Excluded(&[tag + 1]))
+            .count()
     }
 
     /// Everything that a client could see, for comparisons.
     pub(super) fn everything(&self) -> (u32, u32, Vec<Change>) {
         let reader = self.reader();
-        let changes = without_previous(reader.changes(reader.compact_revision(), usize::MAX).unwrap());
-        (reader.hash_kv(Revision::ZERO).unwrap().hash, reader.hash().unwrap(), changes)
+        let changes = without_previous(
+            reader
+                .changes(reader.compact_revision(), usize::MAX)
+                .unwrap(),
+        );
+        (
+            reader.hash_kv(Revision::ZERO).unwrap().hash,
+            reader.hash().unwrap(),
+            changes,
+        )
     }
 }
 
 /// Changes as the history has them.
 pub(super) fn without_previous(changes: Vec<Change>) -> Vec<Change> {
     let strip = |change: Change| {
-        let events = change.events.iter().map(|event| model::Event { previous: None, ..event.clone() });
-        Change { revision: change.revision, events: events.collect() }
+        let events = change.events.iter().map(|event| model::Event {
+            previous: None,
+            ..event.clone()
+        });
+        Change {
+            revision: change.revision,
+            events: events.collect(),
+        }
     };
     changes.into_iter().map(strip).collect()
 }
@@ -218,12 +279,24 @@ pub(super) fn entry(index: u64, command: Command) -> Entry {
 }
 
 pub(super) fn entry_of(index: u64, identity: Identity, command: Command) -> Entry {
-    let proposal = Proposal { id: index, proposed_at_ms: 0, has_turn: true, identity, command };
-    Entry { log_id: log_id(index), payload: Payload::Command(proposal.encode()) }
+    let proposal = Proposal {
+        id: index,
+        proposed_at_ms: 0,
+        has_turn: true,
+        identity,
+        command,
+    };
+    Entry {
+        log_id: log_id(index),
+        payload: Payload::Command(proposal.encode()),
+    }
 }
 
 pub(super) fn log_id(index: u64) -> LogId {
-    LogId { term: Term::new(1), index: LogIndex::new(index) }
+    LogId {
+        term: Term::new(1),
+        index: LogIndex::new(index),
+    }
 }
 
 pub(super) fn bytes(text: &str) -> Bytes {
@@ -231,7 +304,11 @@ pub(super) fn bytes(text: &str) -> Bytes {
 }
 
 pub(super) fn put_request(key: &str, value: &str) -> PutRequest {
-    PutRequest { key: bytes(key), value: bytes(value), ..PutRequest::default() }
+    PutRequest {
+        key: bytes(key),
+        value: bytes(value),
+        ..PutRequest::default()
+    }
 }
 
 pub(super) fn put(key: &str, value: &str) -> Command {
@@ -239,19 +316,30 @@ pub(super) fn put(key: &str, value: &str) -> Command {
 }
 
 pub(super) fn put_leased(key: &str, lease: i64) -> Command {
-    Command::Put(PutRequest { lease: LeaseId::new(lease), ..put_request(key, "leased") })
+    Command::Put(PutRequest {
+        lease: LeaseId::new(lease),
+        ..put_request(key, "leased")
+    })
 }
 
 pub(super) fn grant(lease: i64) -> Command {
-    Command::LeaseGrant { id: LeaseId::new(lease), ttl: 10, is_chosen: false }
+    Command::LeaseGrant {
+        id: LeaseId::new(lease),
+        ttl: 10,
+        is_chosen: false,
+    }
 }
 
 pub(super) fn revoke(lease: i64) -> Command {
-    Command::LeaseRevoke { id: LeaseId::new(lease) }
+    Command::LeaseRevoke {
+        id: LeaseId::new(lease),
+    }
 }
 
 pub(super) fn compact(revision: i64) -> Command {
-    Command::Compact { revision: Revision::new(revision) }
+    Command::Compact {
+        revision: Revision::new(revision),
+    }
 }
 
 pub(super) fn span(start: &str, end: &str) -> KeyRange {
@@ -259,7 +347,10 @@ pub(super) fn span(start: &str, end: &str) -> KeyRange {
 }
 
 pub(super) fn delete_request(start: &str, end: &str) -> DeleteRequest {
-    DeleteRequest { range: span(start, end), prev_kv: true }
+    DeleteRequest {
+        range: span(start, end),
+        prev_kv: true,
+    }
 }
 
 pub(super) fn delete(start: &str, end: &str) -> Command {
@@ -271,11 +362,24 @@ pub(super) fn read(start: &str, end: &str) -> RangeRequest {
 }
 
 pub(super) fn txn(success: Vec<Op>) -> TxnRequest {
-    TxnRequest { success, ..TxnRequest::default() }
+    TxnRequest {
+        success,
+        ..TxnRequest::default()
+    }
 }
 
 /// A claim on the lock whose keys begin with `prefix`.
 pub(super) fn lock(prefix: &str, session: Session, enqueue: Enqueue) -> Claim {
-    let places = vec![recipes::Place::Mutex { prefix: bytes(prefix) }];
-    Claim { session, places, record: None, enqueue, hold: Bytes::new(), meta: Bytes::new(), is_dated: false }
+    let places = vec![recipes::Place::Mutex {
+        prefix: bytes(prefix),
+    }];
+    Claim {
+        session,
+        places,
+        record: None,
+        enqueue,
+        hold: Bytes::new(),
+        meta: Bytes::new(),
+        is_dated: false,
+    }
 }

@@ -1,11 +1,14 @@
-//! The rules for expired leases: which keys are deleted, and which locks stay taken for their lock delay.
+//! The rules for expired leases: which keys are deleted, and which locks stay taken for their lock
+//! delay.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use model::{Command, EventKind, KeyValue, LeaseChange, LeaseId, PutRequest, Rejection};
 use recipes::sync::{Candidate, Nominate};
-use recipes::{Claim, ClaimOutcome, ClaimStatus, Enqueue, OpenSession, Place, Session, SessionRecord};
+use recipes::{
+    Claim, ClaimOutcome, ClaimStatus, Enqueue, OpenSession, Place, Session, SessionRecord,
+};
 
 use super::rig::{Rig, delete, grant, lock, put, put_leased, put_request, revoke};
 use crate::apply::expiry::SHORT_END_WEIGHT;
@@ -19,13 +22,25 @@ fn id(lease: i64) -> LeaseId {
 }
 
 fn open(lease: i64, record: &'static str) -> Command {
-    let record = SessionRecord { key: format!("/a/_sessions/{lease:x}").into(), value: record.into() };
-    let open = OpenSession { lease: id(lease), ttl: 10, record: Some(record) };
+    let record = SessionRecord {
+        key: format!("/a/_sessions/{lease:x}").into(),
+        value: record.into(),
+    };
+    let open = OpenSession {
+        lease: id(lease),
+        ttl: 10,
+        record: Some(record),
+    };
     Command::Recipe(recipes::Command::OpenSession(open).encode())
 }
 
 fn claim(lease: i64, locks: &[&str]) -> Command {
-    let places = locks.iter().map(|lock| Place::Mutex { prefix: format!("/a/locks/{lock}/").into() }).collect();
+    let places = locks
+        .iter()
+        .map(|lock| Place::Mutex {
+            prefix: format!("/a/locks/{lock}/").into(),
+        })
+        .collect();
     let claim = Claim {
         session: Session::Existing(id(lease)),
         places,
@@ -39,14 +54,25 @@ fn claim(lease: i64, locks: &[&str]) -> Command {
 }
 
 fn nominate(lease: i64, election: &str, priority: i32) -> Command {
-    let (prefix, value) =
-        (format!("/a/priority-elections/{election}/"), Candidate { priority, ..Candidate::default() });
-    let nominate = Nominate { prefix: prefix.into(), session: Session::Existing(id(lease)), value: value.write() };
+    let prefix = format!("/a/priority-elections/{election}/");
+    let value = Candidate {
+        priority,
+        ..Candidate::default()
+    };
+    let nominate = Nominate {
+        prefix: prefix.into(),
+        session: Session::Existing(id(lease)),
+        value: value.write(),
+    };
     Command::Recipe(recipes::Command::Nominate(nominate).encode())
 }
 
 fn expire(lease: i64, stay: i64) -> Command {
-    Command::LeaseExpire { id: id(lease), stay: id(stay), owner: String::new() }
+    Command::LeaseExpire {
+        id: id(lease),
+        stay: id(stay),
+        owner: String::new(),
+    }
 }
 
 fn claimed(outcome: Outcome) -> ClaimOutcome {
@@ -57,38 +83,74 @@ fn claimed(outcome: Outcome) -> ClaimOutcome {
 }
 
 fn key(rig: &Rig, key: &str) -> Option<KeyValue> {
-    rig.reader().get_at(key.as_bytes(), rig.reader().revision()).unwrap()
+    rig.reader()
+        .get_at(key.as_bytes(), rig.reader().revision())
+        .unwrap()
 }
 
 #[test]
 fn a_lock_stays_taken_when_its_holders_time_runs_out() {
     for mut rig in Rig::both() {
         rig.apply([open(1, DELAYED), open(2, DELAYED), put_leased("/a/kv", 1)]);
-        rig.apply([claim(1, &["x"]), claim(2, &["x"]), claim(2, &["y"]), claim(1, &["y"])]);
+        rig.apply([
+            claim(1, &["x"]),
+            claim(2, &["x"]),
+            claim(2, &["y"]),
+            claim(1, &["y"]),
+        ]);
         let before = key(&rig, "/a/locks/x/1").unwrap();
         let applied = rig.apply([expire(1, 99)]);
-        let changes = [LeaseChange::Granted { id: id(99), ttl: 15 }, LeaseChange::Revoked { id: id(1) }];
+        let changes = [
+            LeaseChange::Granted {
+                id: id(99),
+                ttl: 15,
+            },
+            LeaseChange::Revoked { id: id(1) },
+        ];
         assert_eq!(applied.batch.leases, changes);
-        let [change] = &applied.batch.changes[..] else { panic!("one revision") };
-        let kinds: Vec<_> = change.events.iter().map(|event| (&event.kv.key[..], event.kind)).collect();
+        let [change] = &applied.batch.changes[..] else {
+            panic!("one revision")
+        };
+        let kinds: Vec<_> = change
+            .events
+            .iter()
+            .map(|event| (&event.kv.key[..], event.kind))
+            .collect();
         let gone = |key: &'static str| (key.as_bytes(), EventKind::Delete);
         let put: (&[u8], _) = (b"/a/locks/x/1", EventKind::Put);
         assert_eq!(
             kinds,
-            [gone("/a/_sessions/1"), gone("/a/kv"), put, gone("/a/locks/y/1")],
+            [
+                gone("/a/_sessions/1"),
+                gone("/a/kv"),
+                put,
+                gone("/a/locks/y/1")
+            ],
             "waiters see no deletion"
         );
         let after = key(&rig, "/a/locks/x/1").unwrap();
-        assert_eq!((after.create_revision, after.lease), (before.create_revision, id(99)));
+        assert_eq!(
+            (after.create_revision, after.lease),
+            (before.create_revision, id(99))
+        );
 
-        // A holder that was paused and returns does not hold the lock, and gets no new place either.
-        assert_eq!(claimed(rig.ok(claim(1, &["x"]))), ClaimOutcome::SessionExpired);
+        // A holder that was paused and returns does not hold the lock, and gets no new place
+        // either.
+        assert_eq!(
+            claimed(rig.ok(claim(1, &["x"]))),
+            ClaimOutcome::SessionExpired
+        );
         rig.ok(grant(1));
-        assert!(matches!(claimed(rig.ok(claim(1, &["x"]))), ClaimOutcome::Busy { .. }), "a new session of the same id");
+        assert!(
+            matches!(claimed(rig.ok(claim(1, &["x"]))), ClaimOutcome::Busy { .. }),
+            "a new session of the same id"
+        );
         rig.flush();
         rig.crash();
         rig.ok(expire(99, 100));
-        let ClaimOutcome::Claimed { claim, .. } = claimed(rig.ok(claim(2, &["x"]))) else { panic!("a claim") };
+        let ClaimOutcome::Claimed { claim, .. } = claimed(rig.ok(claim(2, &["x"]))) else {
+            panic!("a claim")
+        };
         assert_eq!(claim.status, ClaimStatus::Granted);
         assert!(claim.token > before.create_revision);
     }
@@ -110,9 +172,22 @@ fn locks_of_closed_sessions_and_without_a_delay_are_free_at_once() {
 #[test]
 fn a_rewritten_record_has_no_delay_and_a_record_of_another_namespace_cancels_none() {
     let mut rig = Rig::in_memory();
-    let leased = |key, value, lease| Command::Put(PutRequest { lease: id(lease), ..put_request(key, value) });
-    rig.apply([open(1, "{}"), open(2, DELAYED), claim(1, &["x"]), claim(2, &["y"])]);
-    rig.apply([leased("/a/_sessions/1", DELAYED, 1), leased("/b/k", r#"{"keys":["/a/locks/y/2","none"]}"#, 2)]);
+    let leased = |key, value, lease| {
+        Command::Put(PutRequest {
+            lease: id(lease),
+            ..put_request(key, value)
+        })
+    };
+    rig.apply([
+        open(1, "{}"),
+        open(2, DELAYED),
+        claim(1, &["x"]),
+        claim(2, &["y"]),
+    ]);
+    rig.apply([
+        leased("/a/_sessions/1", DELAYED, 1),
+        leased("/b/k", r#"{"keys":["/a/locks/y/2","none"]}"#, 2),
+    ]);
     rig.apply([expire(1, 98), expire(2, 99)]);
     assert_eq!(key(&rig, "/a/locks/x/1"), None);
     assert_eq!(key(&rig, "/a/locks/y/2").unwrap().lease, id(99));
@@ -122,16 +197,33 @@ fn a_rewritten_record_has_no_delay_and_a_record_of_another_namespace_cancels_non
 fn only_the_record_of_a_set_cancels_a_delay() {
     for forged in ["/a/kv/k", "/a/elections/e/1", "/a/_meta/elections/e/1"] {
         let mut rig = Rig::in_memory();
-        let put = PutRequest { lease: id(1), ..put_request(forged, r#"{"keys":["/a/locks/x/1","none"]}"#) };
-        rig.apply([open(1, DELAYED), claim(1, &["x"]), Command::Put(put), expire(1, 99)]);
-        assert_eq!(key(&rig, "/a/locks/x/1").map(|kv| kv.lease), Some(id(99)), "{forged}");
+        let put = PutRequest {
+            lease: id(1),
+            ..put_request(forged, r#"{"keys":["/a/locks/x/1","none"]}"#)
+        };
+        rig.apply([
+            open(1, DELAYED),
+            claim(1, &["x"]),
+            Command::Put(put),
+            expire(1, 99),
+        ]);
+        assert_eq!(
+            key(&rig, "/a/locks/x/1").map(|kv| kv.lease),
+            Some(id(99)),
+            "{forged}"
+        );
     }
 }
 
 #[test]
 fn of_a_set_all_locks_stay_or_none() {
     let mut rig = Rig::in_memory();
-    rig.apply([open(1, DELAYED), open(2, DELAYED), open(3, DELAYED), claim(3, &["c"])]);
+    rig.apply([
+        open(1, DELAYED),
+        open(2, DELAYED),
+        open(3, DELAYED),
+        claim(3, &["c"]),
+    ]);
     rig.apply([claim(1, &["a", "b"]), claim(2, &["c", "d"])]);
     rig.apply([expire(1, 98), expire(2, 99)]);
     assert!(key(&rig, "/a/locks/a/1").is_some() && key(&rig, "/a/locks/b/1").is_some());
@@ -144,8 +236,14 @@ fn of_a_set_all_locks_stay_or_none() {
 fn a_leadership_passes_on_in_the_revision_in_which_its_session_ends() {
     for mut rig in Rig::both() {
         rig.apply([open(1, DELAYED), grant(2), grant(3), claim(1, &["x"])]);
-        rig.apply([nominate(1, "e", 0), nominate(2, "e", 3), nominate(3, "e", 5)]);
-        let leader = |rig: &Rig| key(rig, "/a/priority-elections/e/leader").map(|kv| (kv.lease, kv.mod_revision));
+        rig.apply([
+            nominate(1, "e", 0),
+            nominate(2, "e", 3),
+            nominate(3, "e", 5),
+        ]);
+        let leader = |rig: &Rig| {
+            key(rig, "/a/priority-elections/e/leader").map(|kv| (kv.lease, kv.mod_revision))
+        };
         let mut last = leader(&rig).unwrap();
         for (end, next) in [(expire(1, 99), 3), (revoke(3), 2)] {
             let applied = rig.apply([end]);
@@ -168,7 +266,16 @@ fn a_leadership_passes_on_in_the_revision_in_which_its_session_ends() {
 fn each_leadership_passes_to_the_successor_in_its_own_election() {
     for mut rig in Rig::both() {
         rig.apply([grant(1), grant(2), grant(3)]);
-        let elections = ["a", "b", "b/priority-elections/a", "b/candidates/2/priority-elections/a", "c", "d", "e", "f"];
+        let elections = [
+            "a",
+            "b",
+            "b/priority-elections/a",
+            "b/candidates/2/priority-elections/a",
+            "c",
+            "d",
+            "e",
+            "f",
+        ];
         for (election, successor) in elections.iter().zip([2, 3, 2, 3, 2, 3, 2, 3]) {
             let priority = |lease| i32::from(lease == successor);
             rig.apply([1, 2, 3].map(|lease| nominate(lease, election, priority(lease))));
@@ -176,26 +283,39 @@ fn each_leadership_passes_to_the_successor_in_its_own_election() {
         rig.flush();
         rig.ok(revoke(1));
         for (election, successor) in elections.iter().zip([2, 3, 2, 3, 2, 3, 2, 3]) {
-            let leadership = key(&rig, &format!("/a/priority-elections/{election}/leader")).unwrap();
+            let leadership =
+                key(&rig, &format!("/a/priority-elections/{election}/leader")).unwrap();
             assert_eq!(leadership.lease, id(successor), "{election}");
         }
     }
 }
 
-/// Sessions that were opened for a claim end when it is deleted. None of them inherits the leadership of another.
+/// Sessions that were opened for a claim end when it is deleted. None of them inherits the
+/// leadership of another.
 #[test]
 fn a_leadership_passes_by_sessions_that_end_at_the_same_time() {
     let mut rig = Rig::in_memory();
     for lease in [1, 2] {
-        let open = OpenSession { lease: id(lease), ttl: 10, record: None };
-        let claim = lock("/a/locks/x/", Session::New(open), Enqueue::Enqueue { waiting_max: None });
+        let open = OpenSession {
+            lease: id(lease),
+            ttl: 10,
+            record: None,
+        };
+        let claim = lock(
+            "/a/locks/x/",
+            Session::New(open),
+            Enqueue::Enqueue { waiting_max: None },
+        );
         rig.ok(Command::Recipe(recipes::Command::Claim(claim).encode()));
     }
     rig.ok(grant(3));
     rig.apply([1, 2, 3].map(|lease| nominate(lease, "e", 0)));
     rig.ok(delete("/a/locks/x/", "/a/locks/x0"));
     assert_eq!(rig.reader().leases(), [(id(3), 10, 0)]);
-    assert_eq!(key(&rig, "/a/priority-elections/e/leader").unwrap().lease, id(3));
+    assert_eq!(
+        key(&rig, "/a/priority-elections/e/leader").unwrap().lease,
+        id(3)
+    );
 }
 
 #[test]
@@ -203,7 +323,12 @@ fn the_end_of_a_session_leaves_a_vacancy_among_too_many_candidates() {
     for is_in_memory in [true, false] {
         let mut rig = Rig::in_memory();
         rig.apply([grant(1), grant(2), nominate(1, "e", 0), nominate(2, "e", 0)]);
-        let other = |number| put(&format!("/a/priority-elections/e/candidates/other{number}"), "");
+        let other = |number| {
+            put(
+                &format!("/a/priority-elections/e/candidates/other{number}"),
+                "",
+            )
+        };
         rig.apply((0..LINE_WEIGHT_MAX / 5).map(other));
         if !is_in_memory {
             rig.flush();
@@ -223,10 +348,23 @@ fn a_wide_delete_of_candidates_leaves_the_same_line_whether_or_not_it_was_in_mem
     let folder = "/a/priority-elections/e/candidates/";
     for is_in_memory in [true, false] {
         let mut rig = Rig::in_memory();
-        let open = OpenSession { lease: id(1), ttl: 10, record: None };
-        let (prefix, value) = ("/a/priority-elections/e/".into(), Candidate::default().write());
-        let first = Nominate { prefix, session: Session::New(open), value };
-        rig.apply([Command::Recipe(recipes::Command::Nominate(first).encode()), grant(2), nominate(2, "e", 0)]);
+        let open = OpenSession {
+            lease: id(1),
+            ttl: 10,
+            record: None,
+        };
+        let prefix = "/a/priority-elections/e/".into();
+        let value = Candidate::default().write();
+        let first = Nominate {
+            prefix,
+            session: Session::New(open),
+            value,
+        };
+        rig.apply([
+            Command::Recipe(recipes::Command::Nominate(first).encode()),
+            grant(2),
+            nominate(2, "e", 0),
+        ]);
         rig.apply((0..LINE_WEIGHT_MAX / 5).map(|number| put(&format!("{folder}1-{number}"), "")));
         if !is_in_memory {
             rig.flush();
@@ -234,7 +372,11 @@ fn a_wide_delete_of_candidates_leaves_the_same_line_whether_or_not_it_was_in_mem
         }
         rig.ok(delete(&format!("{folder}1"), &format!("{folder}2")));
         assert_eq!(rig.reader().leases().len(), 1);
-        assert_eq!(key(&rig, "/a/priority-elections/e/leader"), None, "there were too many candidates");
+        assert_eq!(
+            key(&rig, "/a/priority-elections/e/leader"),
+            None,
+            "there were too many candidates"
+        );
     }
 }
 
@@ -243,9 +385,15 @@ fn a_wide_delete_of_candidates_leaves_the_same_line_whether_or_not_it_was_in_mem
 fn a_nomination_does_not_read_all_keys_of_its_election() {
     let mut rig = Rig::in_memory();
     rig.apply([grant(1)]);
-    rig.apply((0..=LINE_WEIGHT_MAX).map(|number| put(&format!("/a/priority-elections/e/other/{number}"), "")));
+    rig.apply(
+        (0..=LINE_WEIGHT_MAX)
+            .map(|number| put(&format!("/a/priority-elections/e/other/{number}"), "")),
+    );
     rig.ok(nominate(1, "e", 0));
-    assert_eq!(key(&rig, "/a/priority-elections/e/leader").unwrap().lease, id(1));
+    assert_eq!(
+        key(&rig, "/a/priority-elections/e/leader").unwrap().lease,
+        id(1)
+    );
 }
 
 #[test]
@@ -254,7 +402,10 @@ fn a_lease_that_is_in_use_takes_no_locks() {
     rig.apply([open(1, DELAYED), claim(1, &["x"]), grant(9)]);
     let revision = rig.reader().revision();
     assert_eq!(rig.refused(expire(1, 9)), Rejection::LeaseExists);
-    assert_eq!((rig.reader().revision(), rig.reader().leases().len()), (revision, 2));
+    assert_eq!(
+        (rig.reader().revision(), rig.reader().leases().len()),
+        (revision, 2)
+    );
     rig.ok(expire(1, 10));
     assert_eq!(key(&rig, "/a/locks/x/1").unwrap().lease, id(10));
 }
@@ -268,7 +419,12 @@ fn crowd(rig: &mut Rig, lock: &str, keys: i64) {
 fn a_line_with_too_many_keys_is_refused_whether_or_not_it_is_in_memory() {
     for is_in_memory in [true, false] {
         let mut rig = Rig::in_memory();
-        rig.apply([open(1, "{}"), open(2, "{}"), open(3, "{}"), claim(1, &["x"])]);
+        rig.apply([
+            open(1, "{}"),
+            open(2, "{}"),
+            open(3, "{}"),
+            claim(1, &["x"]),
+        ]);
         crowd(&mut rig, "x", LINE_WEIGHT_MAX - 1);
         claimed(rig.ok(claim(2, &["x"])));
         if !is_in_memory {
@@ -297,25 +453,50 @@ fn claims_in_lines_that_are_too_long_to_read_stay_for_the_lock_delay() {
 #[test]
 fn a_long_line_does_not_use_up_the_share_of_the_next_one() {
     let mut rig = Rig::in_memory();
-    rig.apply([open(1, DELAYED), open(2, DELAYED), claim(1, &["b"]), claim(2, &["b"]), claim(2, &["a"])]);
-    rig.apply([nominate(2, "a", 0), nominate(2, "b", 0), nominate(1, "b", 0)]);
+    rig.apply([
+        open(1, DELAYED),
+        open(2, DELAYED),
+        claim(1, &["b"]),
+        claim(2, &["b"]),
+        claim(2, &["a"]),
+    ]);
+    rig.apply([
+        nominate(2, "a", 0),
+        nominate(2, "b", 0),
+        nominate(1, "b", 0),
+    ]);
     crowd(&mut rig, "a", LINE_WEIGHT_MAX / 2);
-    rig.apply((0..LINE_WEIGHT_MAX / 5).map(|number| put(&format!("/a/priority-elections/a/candidates/x{number}"), "")));
+    rig.apply(
+        (0..LINE_WEIGHT_MAX / 5)
+            .map(|number| put(&format!("/a/priority-elections/a/candidates/x{number}"), "")),
+    );
     rig.ok(expire(2, 99));
     assert_eq!(key(&rig, "/a/locks/b/2"), None, "it waited");
-    assert_eq!(key(&rig, "/a/priority-elections/b/leader").unwrap().lease, id(1));
+    assert_eq!(
+        key(&rig, "/a/priority-elections/b/leader").unwrap().lease,
+        id(1)
+    );
 }
 
 #[test]
 fn locks_stay_without_their_values_beyond_a_limited_size() {
     let mut rig = Rig::in_memory();
     // Each has 4 KiB.
-    let (name, value) = (|number| format!("/a/locks/{number:03}/1"), format!(r#"{{"meta":"{:4085}"}}"#, ""));
+    let name = |number| format!("/a/locks/{number:03}/1");
+    let value = format!(r#"{{"meta":"{:4085}"}}"#, "");
     rig.apply([open(1, DELAYED)]);
-    rig.apply((0..=512).map(|number| Command::Put(PutRequest { lease: id(1), ..put_request(&name(number), &value) })));
+    rig.apply((0..=512).map(|number| {
+        Command::Put(PutRequest {
+            lease: id(1),
+            ..put_request(&name(number), &value)
+        })
+    }));
     rig.ok(expire(1, 99));
     let [kept, bare] = [511, 512].map(|number| key(&rig, &name(number)).unwrap());
-    assert_eq!((kept.lease, kept.value), (id(99), recipes::ended(value.as_bytes())));
+    assert_eq!(
+        (kept.lease, kept.value),
+        (id(99), recipes::ended(value.as_bytes()))
+    );
     assert_eq!((bare.lease, bare.value), (id(99), recipes::ended(b"")));
 }
 
@@ -340,7 +521,10 @@ fn the_end_of_a_lease_that_is_not_small_is_long_work() {
         RUNS.fetch_add(1, Ordering::Relaxed);
         work();
     });
-    for (keys, runs) in [(DataSize::SMALL_LEASE_WEIGHT_MAX, 0), (DataSize::SMALL_LEASE_WEIGHT_MAX + 1, 1)] {
+    for (keys, runs) in [
+        (DataSize::SMALL_LEASE_WEIGHT_MAX, 0),
+        (DataSize::SMALL_LEASE_WEIGHT_MAX + 1, 1),
+    ] {
         rig.ok(grant(1));
         rig.apply((0..keys).map(|number| put_leased(&number.to_string(), 1)));
         rig.ok(expire(1, 99));
@@ -351,28 +535,58 @@ fn the_end_of_a_lease_that_is_not_small_is_long_work() {
 #[test]
 fn the_end_of_a_session_examines_the_lines_of_its_leaderships_and_of_its_delayed_locks() {
     let mut rig = Rig::in_memory();
-    rig.apply([open(1, DELAYED), open(2, "{}"), open(3, "{}"), open(4, DELAYED)]);
-    rig.apply([claim(1, &["x"]), claim(2, &["x"]), nominate(3, "e", 0), nominate(2, "e", 0), claim(4, &["y"])]);
+    rig.apply([
+        open(1, DELAYED),
+        open(2, "{}"),
+        open(3, "{}"),
+        open(4, DELAYED),
+    ]);
+    rig.apply([
+        claim(1, &["x"]),
+        claim(2, &["x"]),
+        nominate(3, "e", 0),
+        nominate(2, "e", 0),
+        claim(4, &["y"]),
+    ]);
     crowd(&mut rig, "x", 200);
     for number in 0..200 {
-        rig.apply([put(&format!("/a/priority-elections/e/candidates/other{number}"), "")]);
+        rig.apply([put(
+            &format!("/a/priority-elections/e/candidates/other{number}"),
+            "",
+        )]);
     }
-    assert_eq!([1, 2, 3].map(|lease| rig.reader().lines_per_mille_of_end(id(lease))), [1000, 0, 1000]);
+    assert_eq!(
+        [1, 2, 3].map(|lease| rig.reader().lines_per_mille_of_end(id(lease))),
+        [1000, 0, 1000]
+    );
     assert!(rig.reader().lines_per_mille_of_end(id(4)) < 100);
 }
 
 #[test]
-fn the_end_of_a_lease_with_many_keys_or_long_lines_needs_a_turn_whether_or_not_they_are_in_memory() {
+fn the_end_of_a_lease_with_many_keys_or_long_lines_needs_a_turn_whether_or_not_they_are_in_memory()
+{
     for is_restarted in [false, true] {
         let mut rig = Rig::in_memory();
-        rig.apply([open(1, DELAYED), open(2, "{}"), open(3, DELAYED), open(4, DELAYED)]);
-        rig.apply([claim(1, &["x"]), nominate(2, "e", 0), claim(3, &["y"]), claim(3, &["z"]), claim(4, &["w"])]);
+        rig.apply([
+            open(1, DELAYED),
+            open(2, "{}"),
+            open(3, DELAYED),
+            open(4, DELAYED),
+        ]);
+        rig.apply([
+            claim(1, &["x"]),
+            nominate(2, "e", 0),
+            claim(3, &["y"]),
+            claim(3, &["z"]),
+            claim(4, &["w"]),
+        ]);
         crowd(&mut rig, "x", SHORT_END_WEIGHT);
         crowd(&mut rig, "y", SHORT_END_WEIGHT / 2);
         crowd(&mut rig, "z", SHORT_END_WEIGHT / 2);
         crowd(&mut rig, "w", SHORT_END_WEIGHT - 1);
         rig.apply(
-            (0..SHORT_END_WEIGHT).map(|number| put(&format!("/a/priority-elections/e/candidates/x{number}"), "")),
+            (0..SHORT_END_WEIGHT)
+                .map(|number| put(&format!("/a/priority-elections/e/candidates/x{number}"), "")),
         );
         rig.ok(grant(5));
         rig.apply((0..=SHORT_END_WEIGHT).map(|number| put_leased(&number.to_string(), 5)));
@@ -381,10 +595,17 @@ fn the_end_of_a_lease_with_many_keys_or_long_lines_needs_a_turn_whether_or_not_t
             rig.restart();
         }
         for end in [expire(1, 91), revoke(2), expire(3, 93), expire(5, 95)] {
-            assert_eq!(rig.reply_without_turn(end.clone()).result, Err(Rejection::NeedsTurn), "{end:?}");
+            assert_eq!(
+                rig.reply_without_turn(end.clone()).result,
+                Err(Rejection::NeedsTurn),
+                "{end:?}"
+            );
             assert_eq!(rig.ok(end), Outcome::LeaseRevoked);
         }
-        assert_eq!(rig.reply_without_turn(expire(4, 94)).result, Ok(Outcome::LeaseRevoked));
+        assert_eq!(
+            rig.reply_without_turn(expire(4, 94)).result,
+            Ok(Outcome::LeaseRevoked)
+        );
     }
 }
 
@@ -401,8 +622,17 @@ fn short_lines_add_to_the_end_of_a_session_if_they_are_not_in_memory() {
 #[test]
 fn the_expiry_of_a_large_session_examines_no_lines() {
     let mut rig = Rig::in_memory();
-    rig.apply([open(1, DELAYED), open(2, DELAYED), claim(1, &["x"]), claim(2, &["x"])]);
+    rig.apply([
+        open(1, DELAYED),
+        open(2, DELAYED),
+        claim(1, &["x"]),
+        claim(2, &["x"]),
+    ]);
     rig.apply((0..LINE_WEIGHT_MAX / 8).map(|number| put_leased(&format!("/a/kv/{number}"), 2)));
     rig.ok(expire(2, 99));
-    assert_eq!(key(&rig, "/a/locks/x/2").unwrap().lease, id(99), "the waiting claim counts as held");
+    assert_eq!(
+        key(&rig, "/a/locks/x/2").unwrap().lease,
+        id(99),
+        "the waiting claim counts as held"
+    );
 }

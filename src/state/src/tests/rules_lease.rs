@@ -2,17 +2,20 @@
 
 use bytes::Bytes;
 use model::{
-    Command, EventKind, Identity, KeyRange, LeaseChange, LeaseCheckpoint, LeaseId, Op, Proposal, PutRequest, Rejection,
-    Revision, Right, RightSet, Rights,
+    Command, EventKind, Identity, KeyRange, LeaseChange, LeaseCheckpoint, LeaseId, Op, Proposal,
+    PutRequest, Rejection, Revision, Right, RightSet, Rights,
 };
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 use recipes::{
-    ClaimOutcome, ClaimStatus, Enqueue, GiveUp, GiveUpExtent, InUse, OpenSession, PutExpiring, Release, Session,
-    TakeBack, contender_key,
+    ClaimOutcome, ClaimStatus, Enqueue, GiveUp, GiveUpExtent, InUse, OpenSession, PutExpiring,
+    Release, Session, TakeBack, contender_key,
 };
 
-use super::rig::{Rig, bytes, delete, delete_request, grant, lock, log_id, put, put_leased, put_request, revoke, txn};
+use super::rig::{
+    Rig, bytes, delete, delete_request, grant, lock, log_id, put, put_leased, put_request, revoke,
+    txn,
+};
 use crate::{Entry, LeaseInfo, Outcome, Payload};
 
 fn id(lease: i64) -> LeaseId {
@@ -26,11 +29,28 @@ fn attached(rig: &Rig, lease: i64) -> Vec<Bytes> {
 #[test]
 fn grants_are_refused_when_the_lease_exists_or_cannot() {
     let mut rig = Rig::in_memory();
-    let grant_for = |lease, ttl| Command::LeaseGrant { id: id(lease), ttl, is_chosen: true };
-    assert_eq!(rig.ok(grant_for(-3, 60)), Outcome::LeaseGranted { id: id(-3), ttl: 60 });
+    let grant_for = |lease, ttl| Command::LeaseGrant {
+        id: id(lease),
+        ttl,
+        is_chosen: true,
+    };
+    assert_eq!(
+        rig.ok(grant_for(-3, 60)),
+        Outcome::LeaseGranted {
+            id: id(-3),
+            ttl: 60
+        }
+    );
     assert_eq!(rig.refused(grant_for(-3, 5)), Rejection::LeaseExists);
-    assert_eq!(rig.refused(grant_for(1, i64::MAX)), Rejection::LeaseTtlTooLarge);
-    assert_eq!(rig.refused(grant_for(0, 5)), Rejection::LeaseNotFound, "zero names no lease");
+    assert_eq!(
+        rig.refused(grant_for(1, i64::MAX)),
+        Rejection::LeaseTtlTooLarge
+    );
+    assert_eq!(
+        rig.refused(grant_for(0, 5)),
+        Rejection::LeaseNotFound,
+        "zero names no lease"
+    );
     assert_eq!(rig.reader().leases(), [(id(-3), 60, 0)]);
     assert_eq!(rig.refused(revoke(1)), Rejection::LeaseNotFound);
     assert_eq!(rig.reader().lease(id(1)), None);
@@ -43,32 +63,58 @@ fn keys_follow_the_lease_of_their_last_put() {
         assert_eq!(attached(&rig, 1), [bytes("a"), bytes("b")], "in byte order");
         rig.ok(put_leased("a", 2));
         rig.flush();
-        assert_eq!((attached(&rig, 1), attached(&rig, 2)), (vec![bytes("b")], vec![bytes("a")]));
+        assert_eq!(
+            (attached(&rig, 1), attached(&rig, 2)),
+            (vec![bytes("b")], vec![bytes("a")])
+        );
         rig.ok(put("a", "without"));
         rig.ok(delete("b", ""));
         assert_eq!((attached(&rig, 1), attached(&rig, 2)), (vec![], vec![]));
         rig.ok(put_leased("b", 1));
         rig.crash();
-        assert_eq!((attached(&rig, 1), attached(&rig, 2)), (vec![bytes("b")], vec![]));
+        assert_eq!(
+            (attached(&rig, 1), attached(&rig, 2)),
+            (vec![bytes("b")], vec![])
+        );
     }
 }
 
 #[test]
 fn a_revocation_deletes_all_keys_in_byte_order_in_one_revision() {
     for mut rig in Rig::both() {
-        rig.apply([grant(1), put_leased("b", 1), put_leased("a", 1), put("c", "")]);
+        rig.apply([
+            grant(1),
+            put_leased("b", 1),
+            put_leased("a", 1),
+            put("c", ""),
+        ]);
         rig.flush();
         rig.ok(put_leased("aa", 1));
         let applied = rig.apply([revoke(1)]);
         assert_eq!(applied.replies[0].revision, Revision::new(6));
         assert_eq!(applied.batch.leases, [LeaseChange::Revoked { id: id(1) }]);
-        let [change] = &applied.batch.changes[..] else { panic!() };
-        let deleted: Vec<_> = change.events.iter().map(|event| (event.kind, event.kv.key.clone())).collect();
-        assert_eq!(deleted, ["a", "aa", "b"].map(|key| (EventKind::Delete, bytes(key))));
+        let [change] = &applied.batch.changes[..] else {
+            panic!()
+        };
+        let deleted: Vec<_> = change
+            .events
+            .iter()
+            .map(|event| (event.kind, event.kv.key.clone()))
+            .collect();
+        assert_eq!(
+            deleted,
+            ["a", "aa", "b"].map(|key| (EventKind::Delete, bytes(key)))
+        );
         rig.flush();
         rig.restart();
         assert_eq!(rig.reader().leases(), []);
-        assert_eq!(rig.reader().range(&super::rig::read("\0", "\0")).unwrap().count, 1);
+        assert_eq!(
+            rig.reader()
+                .range(&super::rig::read("\0", "\0"))
+                .unwrap()
+                .count,
+            1
+        );
     }
 }
 
@@ -77,8 +123,11 @@ fn the_end_of_a_lease_finds_its_keys_among_few_or_many_others() {
     for keys_between in [1, 30] {
         for mut rig in Rig::both() {
             let keys = (0..20).map(|number| (format!("{number:02}"), number % 3 == 0));
-            let others =
-                |key: &str| (0..keys_between).map(|other| put(&format!("{key}-{other:02}"), "")).collect::<Vec<_>>();
+            let others = |key: &str| {
+                (0..keys_between)
+                    .map(|other| put(&format!("{key}-{other:02}"), ""))
+                    .collect::<Vec<_>>()
+            };
             rig.apply([grant(1), grant(2)]);
             for (key, is_rewritten) in keys.clone() {
                 rig.ok(put_leased(&key, if is_rewritten { 2 } else { 1 }));
@@ -86,14 +135,33 @@ fn the_end_of_a_lease_finds_its_keys_among_few_or_many_others() {
             }
             rig.flush();
             // Some keys are in the memtable, and some of these in the store as well.
-            rig.apply(keys.clone().filter(|(_, is_rewritten)| *is_rewritten).map(|(key, _)| put_leased(&key, 1)));
-            let before = rig.reader().range(&super::rig::read("\0", "\0")).unwrap().kvs;
-            let (attached, rest): (Vec<_>, Vec<_>) = before.into_iter().partition(|kv| kv.lease == id(1));
+            rig.apply(
+                keys.clone()
+                    .filter(|(_, is_rewritten)| *is_rewritten)
+                    .map(|(key, _)| put_leased(&key, 1)),
+            );
+            let before = rig
+                .reader()
+                .range(&super::rig::read("\0", "\0"))
+                .unwrap()
+                .kvs;
+            let (attached, rest): (Vec<_>, Vec<_>) =
+                before.into_iter().partition(|kv| kv.lease == id(1));
             assert_eq!(attached.len(), 20);
             let applied = rig.apply([revoke(1)]);
             let events = applied.batch.changes[0].events.iter();
-            assert!(events.map(|event| event.previous.clone().unwrap()).eq(attached));
-            assert_eq!(rig.reader().range(&super::rig::read("\0", "\0")).unwrap().kvs, rest);
+            assert!(
+                events
+                    .map(|event| event.previous.clone().unwrap())
+                    .eq(attached)
+            );
+            assert_eq!(
+                rig.reader()
+                    .range(&super::rig::read("\0", "\0"))
+                    .unwrap()
+                    .kvs,
+                rest
+            );
         }
     }
 }
@@ -111,7 +179,10 @@ fn a_lease_granted_again_has_only_its_new_keys() {
             rig.apply([revoke(1), grant(1), put_leased("b", 1), put_leased("f", 1)]);
             rig.flush();
             rig.restart();
-            assert_eq!((attached(&rig, 1), attached(&rig, 2)), (vec![bytes("b"), bytes("f")], vec![bytes("e")]));
+            assert_eq!(
+                (attached(&rig, 1), attached(&rig, 2)),
+                (vec![bytes("b"), bytes("f")], vec![bytes("e")])
+            );
         }
     }
 }
@@ -121,22 +192,45 @@ fn a_delete_ends_the_leases_that_were_granted_for_its_keys() {
     let mut rig = Rig::in_memory();
     let keys: Vec<String> = (0..30).map(|number| format!("{number:02}")).collect();
     for (lease, key) in (1..).zip(&keys) {
-        let lease = OpenSession { lease: id(lease), ttl: 60, record: None };
-        let put = PutExpiring { key: bytes(key), value: Bytes::new(), lease, expect: vec![] };
+        let lease = OpenSession {
+            lease: id(lease),
+            ttl: 60,
+            record: None,
+        };
+        let put = PutExpiring {
+            key: bytes(key),
+            value: Bytes::new(),
+            lease,
+            expect: vec![],
+        };
         rig.ok(Command::Recipe(recipes::Command::PutExpiring(put).encode()));
     }
     let applied = rig.apply([delete("\0", "\0")]);
-    let revoked: Vec<_> = (1..=30).map(|lease| LeaseChange::Revoked { id: id(lease) }).collect();
-    assert_eq!((applied.batch.leases, rig.reader().leases()), (revoked, vec![]));
+    let revoked: Vec<_> = (1..=30)
+        .map(|lease| LeaseChange::Revoked { id: id(lease) })
+        .collect();
+    assert_eq!(
+        (applied.batch.leases, rig.reader().leases()),
+        (revoked, vec![])
+    );
 }
 
 #[test]
 fn resources_in_use_are_counted_across_restarts() {
     for mut rig in Rig::both() {
-        let claims = ["/a/_sessions/1", "/a/locks/x/1", "/a/locks/y/1", "/a/elections/x/1"];
+        let claims = [
+            "/a/_sessions/1",
+            "/a/locks/x/1",
+            "/a/locks/y/1",
+            "/a/elections/x/1",
+        ];
         rig.apply([grant(1), grant(2), put_leased("/a/locks/x/2", 2)]);
         rig.apply(claims.map(|key| put_leased(key, 1)));
-        let all = InUse { sessions: 1, locks: 2, elections: 1 };
+        let all = InUse {
+            sessions: 1,
+            locks: 2,
+            elections: 1,
+        };
         assert_eq!(rig.reader().in_use(), all);
         rig.flush();
         rig.restart();
@@ -144,7 +238,14 @@ fn resources_in_use_are_counted_across_restarts() {
         rig.ok(put("/a/locks/y/1", "without a lease"));
         assert_eq!(rig.reader().in_use(), InUse { locks: 1, ..all });
         rig.ok(revoke(1));
-        assert_eq!(rig.reader().in_use(), InUse { locks: 1, ..InUse::default() }, "the next one holds");
+        assert_eq!(
+            rig.reader().in_use(),
+            InUse {
+                locks: 1,
+                ..InUse::default()
+            },
+            "the next one holds"
+        );
     }
 }
 
@@ -152,24 +253,40 @@ fn resources_in_use_are_counted_across_restarts() {
 fn checkpoints_are_kept_and_reported() {
     for mut rig in Rig::both() {
         rig.ok(grant(1));
-        let notes = [(1, 4), (9, 5)].map(|(lease, remaining)| LeaseCheckpoint { id: id(lease), remaining });
+        let notes = [(1, 4), (9, 5)].map(|(lease, remaining)| LeaseCheckpoint {
+            id: id(lease),
+            remaining,
+        });
         let applied = rig.apply([Command::LeaseCheckpoint(notes.to_vec())]);
         assert_eq!(
             applied.batch.leases,
-            [LeaseChange::Checkpointed { id: id(1), remaining: 4 }],
+            [LeaseChange::Checkpointed {
+                id: id(1),
+                remaining: 4
+            }],
             "unknown ones are passed over"
         );
         rig.flush();
         rig.restart();
         assert_eq!(
             rig.reader().lease(id(1)),
-            Some(LeaseInfo { ttl: 10, remaining: 4, key: None, owner: String::new(), is_chosen: false })
+            Some(LeaseInfo {
+                ttl: 10,
+                remaining: 4,
+                key: None,
+                owner: String::new(),
+                is_chosen: false
+            })
         );
     }
 }
 
 fn acquire(lease: i64) -> Command {
-    let session = Session::New(OpenSession { lease: id(lease), ttl: 5, record: None });
+    let session = Session::New(OpenSession {
+        lease: id(lease),
+        ttl: 5,
+        record: None,
+    });
     let claim = lock("lock/", session, Enqueue::Enqueue { waiting_max: None });
     Command::Recipe(recipes::Command::Claim(claim).encode())
 }
@@ -181,10 +298,12 @@ fn release(lease: i64) -> Command {
 
 fn ahead(outcome: Outcome) -> usize {
     match outcome {
-        Outcome::Recipe(recipes::Outcome::Claim(ClaimOutcome::Claimed { claim, .. })) => match claim.status {
-            ClaimStatus::Granted => 0,
-            ClaimStatus::Queued { ahead } => ahead,
-        },
+        Outcome::Recipe(recipes::Outcome::Claim(ClaimOutcome::Claimed { claim, .. })) => {
+            match claim.status {
+                ClaimStatus::Granted => 0,
+                ClaimStatus::Queued { ahead } => ahead,
+            }
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -193,8 +312,14 @@ fn ahead(outcome: Outcome) -> usize {
 fn a_recipe_is_one_revision_with_the_lease_that_it_opens() {
     let mut rig = Rig::in_memory();
     let applied = rig.apply([acquire(1)]);
-    assert_eq!(applied.batch.leases, [LeaseChange::Granted { id: id(1), ttl: 5 }]);
-    assert_eq!((applied.batch.changes.len(), applied.batch.revision), (1, Revision::new(2)));
+    assert_eq!(
+        applied.batch.leases,
+        [LeaseChange::Granted { id: id(1), ttl: 5 }]
+    );
+    assert_eq!(
+        (applied.batch.changes.len(), applied.batch.revision),
+        (1, Revision::new(2))
+    );
     assert_eq!(attached(&rig, 1), [contender_key(b"lock/", id(1))]);
     rig.ok(acquire(1));
     let asked_again = rig.reply(acquire(1));
@@ -208,17 +333,35 @@ fn a_recipe_is_one_revision_with_the_lease_that_it_opens() {
 /// A release, a transaction of an etcd client, and a move to another lease all end it.
 #[test]
 fn a_session_that_was_opened_for_a_claim_ends_with_it_in_the_same_revision() {
-    for take in [release(1), delete("lock/1", ""), put("lock/1", "without a lease")] {
+    for take in [
+        release(1),
+        delete("lock/1", ""),
+        put("lock/1", "without a lease"),
+    ] {
         for mut rig in Rig::both() {
             rig.apply([acquire(1), acquire(2), put_leased("notes", 1)]);
             rig.flush();
             rig.crash();
             let applied = rig.apply([take.clone()]);
-            assert_eq!(applied.batch.leases, [LeaseChange::Revoked { id: id(1) }], "{take:?}");
-            let [change] = &applied.batch.changes[..] else { panic!("one revision") };
-            let keys: Vec<_> = change.events.iter().map(|event| &event.kv.key[..]).collect();
+            assert_eq!(
+                applied.batch.leases,
+                [LeaseChange::Revoked { id: id(1) }],
+                "{take:?}"
+            );
+            let [change] = &applied.batch.changes[..] else {
+                panic!("one revision")
+            };
+            let keys: Vec<_> = change
+                .events
+                .iter()
+                .map(|event| &event.kv.key[..])
+                .collect();
             assert_eq!(keys, [&b"lock/1"[..], b"notes"]);
-            assert_eq!(rig.reader().leases(), [(id(2), 5, 0)], "whoever waits keeps its session");
+            assert_eq!(
+                rig.reader().leases(),
+                [(id(2), 5, 0)],
+                "whoever waits keeps its session"
+            );
         }
     }
 }
@@ -227,7 +370,10 @@ fn a_session_that_was_opened_for_a_claim_ends_with_it_in_the_same_revision() {
 fn nothing_is_put_on_a_session_that_ends_with_the_same_command() {
     let mut rig = Rig::in_memory();
     rig.ok(acquire(1));
-    let put = PutRequest { lease: id(1), ..put_request("notes", "") };
+    let put = PutRequest {
+        lease: id(1),
+        ..put_request("notes", "")
+    };
     let both = txn(vec![Op::Delete(delete_request("lock/1", "")), Op::Put(put)]);
     assert_eq!(rig.refused(Command::Txn(both)), Rejection::LeaseNotFound);
     assert_eq!(attached(&rig, 1), [contender_key(b"lock/", id(1))]);
@@ -240,9 +386,17 @@ fn a_member_knows_since_when_a_lock_is_held_until_it_restarts() {
     rig.apply([acquire(1), acquire(2)]);
     let next = rig.reader().revision();
     let index = rig.machine().applied().0.unwrap().index.get() + 1;
-    let proposal =
-        Proposal { id: 1, proposed_at_ms: 7_000, has_turn: false, identity: Identity::default(), command: release(1) };
-    let entry = Entry { log_id: log_id(index), payload: Payload::Command(proposal.encode()) };
+    let proposal = Proposal {
+        id: 1,
+        proposed_at_ms: 7_000,
+        has_turn: false,
+        identity: Identity::default(),
+        command: release(1),
+    };
+    let entry = Entry {
+        log_id: log_id(index),
+        payload: Payload::Command(proposal.encode()),
+    };
     rig.machine().apply(vec![entry]).unwrap();
     assert_eq!(rig.reader().first_since(b"lock/", next), Some(7_000));
     assert_eq!(rig.reader().first_since(b"lock/", next.next()), None);
@@ -253,14 +407,41 @@ fn a_member_knows_since_when_a_lock_is_held_until_it_restarts() {
 #[test]
 fn a_changed_ttl_is_kept_and_resets_the_saved_remaining_life() {
     for mut rig in Rig::both() {
-        rig.apply([grant(1), Command::LeaseCheckpoint(vec![LeaseCheckpoint { id: id(1), remaining: 4 }])]);
-        let applied = rig.apply([Command::LeaseTtl { id: id(1), ttl: 300 }]);
-        assert_eq!(applied.batch.leases, [LeaseChange::TtlChanged { id: id(1), ttl: 300 }]);
+        rig.apply([
+            grant(1),
+            Command::LeaseCheckpoint(vec![LeaseCheckpoint {
+                id: id(1),
+                remaining: 4,
+            }]),
+        ]);
+        let applied = rig.apply([Command::LeaseTtl {
+            id: id(1),
+            ttl: 300,
+        }]);
+        assert_eq!(
+            applied.batch.leases,
+            [LeaseChange::TtlChanged {
+                id: id(1),
+                ttl: 300
+            }]
+        );
         rig.flush();
         rig.restart();
         assert_eq!(rig.reader().leases(), [(id(1), 300, 0)]);
-        assert_eq!(rig.refused(Command::LeaseTtl { id: id(9), ttl: 300 }), Rejection::LeaseNotFound);
-        assert_eq!(rig.refused(Command::LeaseTtl { id: id(1), ttl: i64::MAX }), Rejection::LeaseTtlTooLarge);
+        assert_eq!(
+            rig.refused(Command::LeaseTtl {
+                id: id(9),
+                ttl: 300
+            }),
+            Rejection::LeaseNotFound
+        );
+        assert_eq!(
+            rig.refused(Command::LeaseTtl {
+                id: id(1),
+                ttl: i64::MAX
+            }),
+            Rejection::LeaseTtlTooLarge
+        );
     }
 }
 
@@ -289,7 +470,8 @@ fn short_key() -> impl Strategy<Value = Bytes> {
 }
 
 proptest! {
-    /// The check of a lease skips the keys that a granted range covers. A walk over all keys has the same result.
+    /// The check of a lease skips the keys that a granted range covers. A walk over all keys has
+    /// the same result.
     #[test]
     fn rights_to_the_keys_of_a_lease_are_the_rights_to_each_key(
         ranges in vec((short_key(), short_key()), 0..6),
@@ -309,12 +491,24 @@ proptest! {
 fn one_command_ends_few_leases_with_many_keys() {
     let mut rig = Rig::in_memory();
     for lease in [1, 2] {
-        let own = OpenSession { lease: id(lease), ttl: 10, record: None };
-        let put = PutExpiring { key: format!("own{lease}").into(), value: Bytes::new(), lease: own, expect: vec![] };
+        let own = OpenSession {
+            lease: id(lease),
+            ttl: 10,
+            record: None,
+        };
+        let put = PutExpiring {
+            key: format!("own{lease}").into(),
+            value: Bytes::new(),
+            lease: own,
+            expect: vec![],
+        };
         rig.ok(Command::Recipe(recipes::Command::PutExpiring(put).encode()));
         rig.apply((0..600).map(|n| put_leased(&format!("{lease}/{n}"), lease)));
     }
-    assert_eq!(rig.refused(delete("own", "owo")), Rejection::RequestTooLarge);
+    assert_eq!(
+        rig.refused(delete("own", "owo")),
+        Rejection::RequestTooLarge
+    );
     rig.ok(delete("own1", ""));
     rig.ok(delete("own", "owo"));
     assert_eq!(rig.reader().leases(), []);
@@ -322,33 +516,87 @@ fn one_command_ends_few_leases_with_many_keys() {
 
 #[test]
 fn a_member_takes_back_no_lock_set_that_lists_the_own_key_of_a_foreign_lease() {
-    let (mut rig, record, own) = (Rig::in_memory(), "/ns/_meta/lock-sets/s/2", LeaseId::new(2));
-    let lease = OpenSession { lease: own, ttl: 10, record: None };
-    let put = PutExpiring { key: bytes("/ns/locks/a/2"), value: Bytes::new(), lease, expect: Vec::new() };
+    let mut rig = Rig::in_memory();
+    let record = "/ns/_meta/lock-sets/s/2";
+    let own = LeaseId::new(2);
+    let lease = OpenSession {
+        lease: own,
+        ttl: 10,
+        record: None,
+    };
+    let put = PutExpiring {
+        key: bytes("/ns/locks/a/2"),
+        value: Bytes::new(),
+        lease,
+        expect: Vec::new(),
+    };
     rig.ok(Command::Recipe(recipes::Command::from(put).encode()));
-    let value = recipes::ClaimRecord { keys: vec!["/ns/locks/a/2".to_owned()], ..Default::default() }.write();
-    rig.ok(Command::Put(PutRequest { key: bytes(record), value, lease: own, ..PutRequest::default() }));
+    let value = recipes::ClaimRecord {
+        keys: vec!["/ns/locks/a/2".to_owned()],
+        ..Default::default()
+    }
+    .write();
+    rig.ok(Command::Put(PutRequest {
+        key: bytes(record),
+        value,
+        lease: own,
+        ..PutRequest::default()
+    }));
     for may_end_lease in [false, true] {
-        let give_up = GiveUp { record: bytes(record), token: None, extent: GiveUpExtent::Whole };
-        let take_back = recipes::Command::from(TakeBack { give_up, lease: own, may_end_lease });
-        rig.reply_to(Identity::cluster(), Command::Recipe(take_back.encode())).result.unwrap();
+        let give_up = GiveUp {
+            record: bytes(record),
+            token: None,
+            extent: GiveUpExtent::Whole,
+        };
+        let take_back = recipes::Command::from(TakeBack {
+            give_up,
+            lease: own,
+            may_end_lease,
+        });
+        rig.reply_to(Identity::cluster(), Command::Recipe(take_back.encode()))
+            .result
+            .unwrap();
         assert_eq!(rig.reader().has_lease(own), !may_end_lease);
     }
 }
 
 #[test]
 fn a_member_takes_back_no_key_of_another_lease_and_ends_no_foreign_lease() {
-    let (mut rig, key, own) = (Rig::in_memory(), bytes("/ns/jobs/1"), LeaseId::new(2));
-    let lease = OpenSession { lease: own, ttl: 10, record: None };
-    let put = PutExpiring { key: key.clone(), value: "v".into(), lease, expect: Vec::new() };
+    let mut rig = Rig::in_memory();
+    let key = bytes("/ns/jobs/1");
+    let own = LeaseId::new(2);
+    let lease = OpenSession {
+        lease: own,
+        ttl: 10,
+        record: None,
+    };
+    let put = PutExpiring {
+        key: key.clone(),
+        value: "v".into(),
+        lease,
+        expect: Vec::new(),
+    };
     rig.ok(Command::Recipe(recipes::Command::from(put).encode()));
     let mut lives_after = |lease, may_end_lease| {
-        let give_up = GiveUp { record: key.clone(), token: None, extent: GiveUpExtent::Whole };
-        let take_back = recipes::Command::from(TakeBack { give_up, lease, may_end_lease });
-        rig.reply_to(Identity::cluster(), Command::Recipe(take_back.encode())).result.unwrap();
+        let give_up = GiveUp {
+            record: key.clone(),
+            token: None,
+            extent: GiveUpExtent::Whole,
+        };
+        let take_back = recipes::Command::from(TakeBack {
+            give_up,
+            lease,
+            may_end_lease,
+        });
+        rig.reply_to(Identity::cluster(), Command::Recipe(take_back.encode()))
+            .result
+            .unwrap();
         rig.reader().has_lease(own)
     };
-    assert!(lives_after(LeaseId::new(1), true), "the key is only named after this lease");
+    assert!(
+        lives_after(LeaseId::new(1), true),
+        "the key is only named after this lease"
+    );
     assert!(lives_after(own, false));
     assert!(!lives_after(own, true));
 }

@@ -23,14 +23,24 @@ fn the_level_only_rises_and_is_kept() {
 fn a_build_ends_where_the_log_goes_beyond_its_levels() {
     let mut rig = Rig::in_memory();
     let beyond = entry(0, Command::RaiseLevel(Level::NEWEST.next()));
-    assert!(matches!(rig.machine().apply(vec![beyond]), Err(Fault::UnsupportedLevel(_))));
+    assert!(matches!(
+        rig.machine().apply(vec![beyond]),
+        Err(Fault::UnsupportedLevel(_))
+    ));
 }
 
 #[test]
 fn no_member_forwards_a_change_of_the_level() {
     for identity in [Identity::default(), Identity::cluster()] {
         let command = Command::RaiseLevel(Level::NEWEST);
-        let forwarded = Proposal { id: 1, proposed_at_ms: 0, has_turn: false, identity, command }.encode();
+        let forwarded = Proposal {
+            id: 1,
+            proposed_at_ms: 0,
+            has_turn: false,
+            identity,
+            command,
+        }
+        .encode();
         assert_eq!(check_forwarded(&forwarded), Err(ForwardError::OfTheCluster));
     }
 }

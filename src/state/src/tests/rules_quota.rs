@@ -1,5 +1,5 @@
-//! The rules for quotas of namespaces: which usage is counted, which writes are refused, and that all members count
-//! alike after every restart.
+//! The rules for quotas of namespaces: which usage is counted, which writes are refused, and that
+//! all members count alike after every restart.
 
 use bytes::Bytes;
 use model::{Command, LeaseId, LimitedResource, Op, Quota, Rejection, SetQuota, Usage};
@@ -9,15 +9,24 @@ use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased, put_request, 
 use crate::Outcome;
 
 fn set(namespace: &str, quota: Option<Quota>) -> Command {
-    Command::SetQuota(SetQuota { namespace: bytes(namespace), quota })
+    Command::SetQuota(SetQuota {
+        namespace: bytes(namespace),
+        quota,
+    })
 }
 
 fn keys(limit: u64) -> Option<Quota> {
-    Some(Quota { keys: Some(limit), ..Quota::default() })
+    Some(Quota {
+        keys: Some(limit),
+        ..Quota::default()
+    })
 }
 
 fn usage(rig: &Rig, namespace: &str) -> Usage {
-    rig.reader().tenant(namespace.as_bytes()).expect("it is counted").usage
+    rig.reader()
+        .tenant(namespace.as_bytes())
+        .expect("it is counted")
+        .usage
 }
 
 const fn too_many(resource: LimitedResource, limit: u64) -> Rejection {
@@ -29,18 +38,41 @@ fn a_namespace_takes_no_more_than_it_may() {
     let mut rig = Rig::in_memory();
     rig.apply([put("/a/1", "one"), put("/ab/1", ""), put("a", "")]);
     assert_eq!(rig.ok(set("a", keys(2))), Outcome::QuotaSet);
-    assert_eq!(usage(&rig, "a"), Usage { keys: 1, bytes: 7, sessions: 0 });
+    assert_eq!(
+        usage(&rig, "a"),
+        Usage {
+            keys: 1,
+            bytes: 7,
+            sessions: 0
+        }
+    );
     rig.ok(put("/a/2", ""));
-    assert_eq!(rig.refused(put("/a/3", "")), too_many(LimitedResource::Keys, 2));
+    assert_eq!(
+        rig.refused(put("/a/3", "")),
+        too_many(LimitedResource::Keys, 2)
+    );
     rig.ok(put("/a/2", "another value"));
     rig.ok(put("/b/3", ""));
-    let both = txn(vec![Op::Put(put_request("/b/4", "")), Op::Put(put_request("/a/4", ""))]);
-    assert_eq!(rig.refused(Command::Txn(both)), too_many(LimitedResource::Keys, 2), "all or nothing");
-    assert_eq!(rig.reader().get_at(b"/b/4", model::Revision::ZERO).unwrap(), None);
+    let both = txn(vec![
+        Op::Put(put_request("/b/4", "")),
+        Op::Put(put_request("/a/4", "")),
+    ]);
+    assert_eq!(
+        rig.refused(Command::Txn(both)),
+        too_many(LimitedResource::Keys, 2),
+        "all or nothing"
+    );
+    assert_eq!(
+        rig.reader().get_at(b"/b/4", model::Revision::ZERO).unwrap(),
+        None
+    );
     rig.ok(delete("/a/1", ""));
     rig.ok(put("/a/3", ""));
     rig.ok(set("a", keys(0)));
-    assert_eq!(rig.refused(put("/a/4", "")), too_many(LimitedResource::Keys, 0));
+    assert_eq!(
+        rig.refused(put("/a/4", "")),
+        too_many(LimitedResource::Keys, 0)
+    );
     rig.ok(delete("/a/2", ""));
     rig.ok(set("a", None));
     assert_eq!(rig.reader().tenants(), []);
@@ -50,33 +82,78 @@ fn a_namespace_takes_no_more_than_it_may() {
 #[test]
 fn bytes_are_those_of_keys_and_values_that_live() {
     let mut rig = Rig::in_memory();
-    rig.ok(set("a", Some(Quota { bytes: Some(10), ..Quota::default() })));
+    rig.ok(set(
+        "a",
+        Some(Quota {
+            bytes: Some(10),
+            ..Quota::default()
+        }),
+    ));
     rig.ok(put("/a/1", "123456"));
-    assert_eq!(rig.refused(put("/a/1", "1234567")), too_many(LimitedResource::Bytes, 10));
+    assert_eq!(
+        rig.refused(put("/a/1", "1234567")),
+        too_many(LimitedResource::Bytes, 10)
+    );
     rig.ok(put("/a/1", "12"));
     rig.ok(put("/a/2", ""));
-    assert_eq!(usage(&rig, "a"), Usage { keys: 2, bytes: 10, sessions: 0 });
+    assert_eq!(
+        usage(&rig, "a"),
+        Usage {
+            keys: 2,
+            bytes: 10,
+            sessions: 0
+        }
+    );
 }
 
 /// A release is never refused, and a lease can always end.
 #[test]
 fn a_quota_refuses_sessions_and_never_their_end() {
     let mut rig = Rig::in_memory();
-    rig.ok(set("a", Some(Quota { sessions: Some(1), ..Quota::default() })));
+    rig.ok(set(
+        "a",
+        Some(Quota {
+            sessions: Some(1),
+            ..Quota::default()
+        }),
+    ));
     let open = |lease: i64| {
-        let record = SessionRecord { key: bytes(&format!("/a/_sessions/{lease:x}")), value: bytes("{}") };
-        let open = OpenSession { lease: LeaseId::new(lease), ttl: 10, record: Some(record) };
+        let record = SessionRecord {
+            key: bytes(&format!("/a/_sessions/{lease:x}")),
+            value: bytes("{}"),
+        };
+        let open = OpenSession {
+            lease: LeaseId::new(lease),
+            ttl: 10,
+            record: Some(record),
+        };
         Command::Recipe(recipes::Command::OpenSession(open).encode())
     };
     rig.ok(open(1));
     assert_eq!(rig.refused(open(2)), too_many(LimitedResource::Sessions, 1));
-    assert_eq!(rig.reader().lease(LeaseId::new(2)), None, "nor is there a lease");
+    assert_eq!(
+        rig.reader().lease(LeaseId::new(2)),
+        None,
+        "nor is there a lease"
+    );
 
-    let (prefix, session) = (Bytes::from_static(b"/a/locks/l/"), LeaseId::new(1));
+    let prefix = Bytes::from_static(b"/a/locks/l/");
+    let session = LeaseId::new(1);
     let claim = lock("/a/locks/l/", Session::Existing(session), Enqueue::TryOnly);
     rig.ok(Command::Recipe(recipes::Command::Claim(claim).encode()));
-    rig.ok(set("a", Some(Quota { keys: Some(0), bytes: Some(0), sessions: Some(0), ..Quota::default() })));
-    let release = Release { key: contender_key(&prefix, session), token: None };
+    rig.ok(set(
+        "a",
+        Some(Quota {
+            keys: Some(0),
+            bytes: Some(0),
+            sessions: Some(0),
+            ..Quota::default()
+        }),
+    ));
+    let release = Release {
+        key: contender_key(&prefix, session),
+        token: None,
+    };
     rig.ok(Command::Recipe(recipes::Command::Release(release).encode()));
     rig.ok(revoke(1));
     assert_eq!(usage(&rig, "a"), Usage::default());
@@ -85,7 +162,13 @@ fn a_quota_refuses_sessions_and_never_their_end() {
 #[test]
 fn every_restart_and_every_member_counts_the_same() {
     for (mut rig, mut other) in Rig::both().into_iter().zip(Rig::both()) {
-        rig.apply([grant(7), put("/a/1", "one"), set("a", keys(9)), set("b", keys(9)), put_leased("/a/2", 7)]);
+        rig.apply([
+            grant(7),
+            put("/a/1", "one"),
+            set("a", keys(9)),
+            set("b", keys(9)),
+            put_leased("/a/2", 7),
+        ]);
         rig.flush();
         rig.apply([put("/a/3", "three"), set("b", None), delete("/a/1", "")]);
         let before = (rig.reader().tenants(), rig.everything());

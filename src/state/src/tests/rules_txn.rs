@@ -2,12 +2,15 @@
 
 use bytes::Bytes;
 use model::{
-    Command, Compare, CompareResult, Op, OpResponse, Operand, PutRequest, RangeRequest, Rejection, Revision, SortOrder,
-    TxnRequest, TxnResponse,
+    Command, Compare, CompareResult, Op, OpResponse, Operand, PutRequest, RangeRequest, Rejection,
+    Revision, SortOrder, TxnRequest, TxnResponse,
 };
 use recipes::Guard;
 
-use super::rig::{Rig, bytes, compact, delete, delete_request, entry, grant, put_leased, put_request, read, span, txn};
+use super::rig::{
+    Rig, bytes, compact, delete, delete_request, entry, grant, put_leased, put_request, read, span,
+    txn,
+};
 use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
 use crate::read::range::{self, Keys, ReadBounds};
@@ -24,7 +27,11 @@ fn run(rig: &mut Rig, txn: TxnRequest) -> TxnResponse {
 }
 
 fn compare(start: &str, end: &str, result: CompareResult, operand: Operand) -> Compare {
-    Compare { range: span(start, end), result, operand }
+    Compare {
+        range: span(start, end),
+        result,
+        operand,
+    }
 }
 
 /// Revisions in the headers of the responses.
@@ -81,11 +88,25 @@ fn conditions_on_present_absent_and_many_keys() {
         (compare("c", "a", Equal, Operand::Version(0)), true),
     ];
     for (compare, expected) in cases {
-        let txn = TxnRequest { compares: vec![compare.clone()], ..TxnRequest::default() };
-        assert_eq!(run(&mut rig, txn.clone()).succeeded, expected, "{compare:?}");
-        assert_eq!(rig.reader().read_txn(&txn).unwrap().succeeded, expected, "{compare:?}");
+        let txn = TxnRequest {
+            compares: vec![compare.clone()],
+            ..TxnRequest::default()
+        };
+        assert_eq!(
+            run(&mut rig, txn.clone()).succeeded,
+            expected,
+            "{compare:?}"
+        );
+        assert_eq!(
+            rig.reader().read_txn(&txn).unwrap().succeeded,
+            expected,
+            "{compare:?}"
+        );
     }
-    assert!(run(&mut rig, TxnRequest::default()).succeeded, "no condition is true");
+    assert!(
+        run(&mut rig, TxnRequest::default()).succeeded,
+        "no condition is true"
+    );
     assert_eq!(rig.reader().revision(), Revision::new(4));
 }
 
@@ -101,13 +122,26 @@ fn headers_carry_the_new_revision_once_something_is_written() {
             Op::Delete(delete_request("none", "")),
         ];
         let response = run(&mut rig, txn(ops));
-        assert_eq!((headers(&response), response.revision.get()), (vec![2, 2, 3, 3, 3], 3));
+        assert_eq!(
+            (headers(&response), response.revision.get()),
+            (vec![2, 2, 3, 3, 3], 3)
+        );
         let response = run(&mut rig, txn(vec![Op::Delete(delete_request("none", ""))]));
-        assert_eq!((headers(&response), response.revision.get()), (vec![3], 3), "nothing written");
+        assert_eq!(
+            (headers(&response), response.revision.get()),
+            (vec![3], 3),
+            "nothing written"
+        );
         let inner = Op::Txn(txn(vec![put("b"), get("b")]));
         let response = run(&mut rig, txn(vec![inner, get("b")]));
-        assert_eq!((headers(&response), response.revision.get()), (vec![0, 4], 4), "inner headers are empty");
-        let OpResponse::Txn(inner) = &response.responses[0] else { panic!() };
+        assert_eq!(
+            (headers(&response), response.revision.get()),
+            (vec![0, 4], 4),
+            "inner headers are empty"
+        );
+        let OpResponse::Txn(inner) = &response.responses[0] else {
+            panic!()
+        };
         assert_eq!((headers(inner), inner.succeeded), (vec![4, 4], true));
     }
 }
@@ -116,12 +150,23 @@ fn headers_carry_the_new_revision_once_something_is_written() {
 fn one_revision_with_its_events_in_the_order_of_the_operations() {
     let mut rig = Rig::in_memory();
     rig.put("x", "");
-    let applied = rig.apply([Command::Txn(txn(vec![put("c"), Op::Delete(delete_request("x", "")), put("a")]))]);
+    let applied = rig.apply([Command::Txn(txn(vec![
+        put("c"),
+        Op::Delete(delete_request("x", "")),
+        put("a"),
+    ]))]);
     assert_eq!(applied.batch.changes.len(), 1);
-    let keys: Vec<_> = applied.batch.changes[0].events.iter().map(|event| event.kv.key.clone()).collect();
+    let keys: Vec<_> = applied.batch.changes[0]
+        .events
+        .iter()
+        .map(|event| event.kv.key.clone())
+        .collect();
     assert_eq!(keys, [bytes("c"), bytes("x"), bytes("a")]);
     rig.flush();
-    assert_eq!(super::rig::without_previous(applied.batch.changes), rig.reader().changes(Revision::new(3), 9).unwrap());
+    assert_eq!(
+        super::rig::without_previous(applied.batch.changes),
+        rig.reader().changes(Revision::new(3), 9).unwrap()
+    );
 }
 
 #[test]
@@ -131,7 +176,10 @@ fn reads_see_earlier_writes_of_the_same_transaction() {
             rig.put(key, "old");
             rig.flush();
         }
-        let old = RangeRequest { revision: Revision::new(4), ..read("a", "\0") };
+        let old = RangeRequest {
+            revision: Revision::new(4),
+            ..read("a", "\0")
+        };
         let ops = vec![
             put("b"),
             Op::Delete(delete_request("c", "")),
@@ -142,12 +190,25 @@ fn reads_see_earlier_writes_of_the_same_transaction() {
         ];
         let response = run(&mut rig, txn(ops));
         let values = |at: usize| -> Vec<(Bytes, Bytes)> {
-            let OpResponse::Range(answer) = &response.responses[at] else { panic!() };
-            answer.kvs.iter().map(|kv| (kv.key.clone(), kv.value.clone())).collect()
+            let OpResponse::Range(answer) = &response.responses[at] else {
+                panic!()
+            };
+            answer
+                .kvs
+                .iter()
+                .map(|kv| (kv.key.clone(), kv.value.clone()))
+                .collect()
         };
         let pair = |key, value| (bytes(key), bytes(value));
-        assert_eq!(values(3), [pair("a", "old"), pair("b", "new"), pair("d", "new")]);
-        assert_eq!(values(4), [pair("a", "old"), pair("b", "old"), pair("c", "old")], "an old revision is what it was");
+        assert_eq!(
+            values(3),
+            [pair("a", "old"), pair("b", "new"), pair("d", "new")]
+        );
+        assert_eq!(
+            values(4),
+            [pair("a", "old"), pair("b", "old"), pair("c", "old")],
+            "an old revision is what it was"
+        );
         assert_eq!(values(5), []);
     }
 }
@@ -161,9 +222,16 @@ fn conditions_of_inner_transactions_see_the_state_before_the_outermost() {
         failure: vec![put("was-present")],
     };
     let response = run(&mut rig, txn(vec![put("k"), Op::Txn(inner)]));
-    let OpResponse::Txn(inner) = &response.responses[1] else { panic!() };
+    let OpResponse::Txn(inner) = &response.responses[1] else {
+        panic!()
+    };
     assert!(inner.succeeded);
-    assert!(rig.reader().get_at(b"was-absent", Revision::ZERO).unwrap().is_some());
+    assert!(
+        rig.reader()
+            .get_at(b"was-absent", Revision::ZERO)
+            .unwrap()
+            .is_some()
+    );
 }
 
 #[test]
@@ -172,9 +240,22 @@ fn a_refused_transaction_has_no_effect() {
     rig.put("k", "");
     rig.put("k", "");
     rig.ok(compact(3));
-    let at = |revision| Op::Range(RangeRequest { revision: Revision::new(revision), ..read("k", "") });
-    let ignoring = |key| Op::Put(PutRequest { ignore_value: true, ..put_request(key, "") });
-    let leased = Op::Put(PutRequest { lease: model::LeaseId::new(4), ..put_request("z", "") });
+    let at = |revision| {
+        Op::Range(RangeRequest {
+            revision: Revision::new(revision),
+            ..read("k", "")
+        })
+    };
+    let ignoring = |key| {
+        Op::Put(PutRequest {
+            ignore_value: true,
+            ..put_request(key, "")
+        })
+    };
+    let leased = Op::Put(PutRequest {
+        lease: model::LeaseId::new(4),
+        ..put_request("z", "")
+    });
     let cases = [
         (vec![put("a"), at(4)], Rejection::FutureRevision),
         (vec![put("a"), at(2)], Rejection::Compacted),
@@ -183,35 +264,74 @@ fn a_refused_transaction_has_no_effect() {
         (vec![at(2), leased.clone()], Rejection::Compacted),
         (vec![leased, at(2)], Rejection::LeaseNotFound),
         (vec![put("a"), ignoring("absent")], Rejection::KeyNotFound),
-        (vec![put("b"), Op::Txn(txn(vec![put("a"), at(2)]))], Rejection::Compacted),
-        (vec![put("a"), Op::Put(put_request("", ""))], Rejection::EmptyKey),
+        (
+            vec![put("b"), Op::Txn(txn(vec![put("a"), at(2)]))],
+            Rejection::Compacted,
+        ),
+        (
+            vec![put("a"), Op::Put(put_request("", ""))],
+            Rejection::EmptyKey,
+        ),
         // The checks of the edge are repeated here, before anything is written.
         (vec![put("a"), put("a")], Rejection::DuplicateKey),
-        (vec![put("a"), Op::Txn(txn(vec![put("a")]))], Rejection::DuplicateKey),
-        (vec![put("a"), Op::Delete(delete_request("a", "b"))], Rejection::DuplicateKey),
-        (vec![Op::Delete(delete_request("k", "")), put("k")], Rejection::DuplicateKey),
+        (
+            vec![put("a"), Op::Txn(txn(vec![put("a")]))],
+            Rejection::DuplicateKey,
+        ),
+        (
+            vec![put("a"), Op::Delete(delete_request("a", "b"))],
+            Rejection::DuplicateKey,
+        ),
+        (
+            vec![Op::Delete(delete_request("k", "")), put("k")],
+            Rejection::DuplicateKey,
+        ),
     ];
     let before = rig.everything();
     for (ops, expected) in cases {
         let reply = rig.reply(Command::Txn(txn(ops.clone())));
-        assert_eq!((reply.result, reply.revision), (Err(expected), Revision::new(3)), "{ops:?}");
+        assert_eq!(
+            (reply.result, reply.revision),
+            (Err(expected), Revision::new(3)),
+            "{ops:?}"
+        );
     }
     assert_eq!(rig.everything(), before);
-    // Only the branch that runs is checked, and a key must exist before the transaction, not because of it.
-    let failing = TxnRequest { success: vec![put("a")], failure: vec![ignoring("absent")], ..TxnRequest::default() };
+    // Only the branch that runs is checked, and a key must exist before the transaction, not
+    // because of it.
+    let failing = TxnRequest {
+        success: vec![put("a")],
+        failure: vec![ignoring("absent")],
+        ..TxnRequest::default()
+    };
     run(&mut rig, failing);
-    assert_eq!(rig.refused(Command::Txn(txn(vec![put("q"), ignoring("q")]))), Rejection::KeyNotFound);
+    assert_eq!(
+        rig.refused(Command::Txn(txn(vec![put("q"), ignoring("q")]))),
+        Rejection::KeyNotFound
+    );
 }
 
 #[test]
 fn overlapping_deletes_delete_once() {
     let mut rig = Rig::in_memory();
     rig.put("k", "");
-    let response = run(&mut rig, txn(vec![Op::Delete(delete_request("k", "")), Op::Delete(delete_request("a", "z"))]));
+    let response = run(
+        &mut rig,
+        txn(vec![
+            Op::Delete(delete_request("k", "")),
+            Op::Delete(delete_request("a", "z")),
+        ]),
+    );
     let deleted: Vec<i64> = response
         .responses
         .iter()
-        .map(|answer| if let OpResponse::Delete(answer) = answer { answer.deleted } else { -1 })
+        .map(|answer| {
+            if let OpResponse::Delete(answer) = answer {
+                answer.deleted
+            } else {
+                -1
+            }
+        })
         .collect();
     assert_eq!(deleted, [1, 0]);
 }
@@ -219,48 +339,103 @@ fn overlapping_deletes_delete_once() {
 #[test]
 fn many_writes_are_found_again_within_the_transaction() {
     let mut rig = Rig::in_memory();
-    let mut ops: Vec<Op> = (0..60).rev().map(|key| put(&format!("k{key:02}"))).collect();
+    let mut ops: Vec<Op> = (0..60)
+        .rev()
+        .map(|key| put(&format!("k{key:02}")))
+        .collect();
     ops.extend([get("k07"), Op::Range(read("k", "l")), get("k60")]);
     let response = run(&mut rig, txn(ops));
     let counts: Vec<i64> = response.responses[60..]
         .iter()
-        .map(|answer| if let OpResponse::Range(answer) = answer { answer.count } else { -1 })
+        .map(|answer| {
+            if let OpResponse::Range(answer) = answer {
+                answer.count
+            } else {
+                -1
+            }
+        })
         .collect();
     assert_eq!(counts, [1, 60, 0]);
     let gone = || Op::Delete(delete_request("k07", ""));
     let mut ops: Vec<Op> = (0..30).map(|key| put(&format!("j{key:02}"))).collect();
     ops.extend([gone(), gone()]);
     let response = run(&mut rig, txn(ops));
-    let deleted =
-        |at: usize| if let OpResponse::Delete(answer) = &response.responses[at] { answer.deleted } else { -1 };
-    assert_eq!((deleted(30), deleted(31)), (1, 0), "the second finds the first");
-    let twice: Vec<Op> = (0..40).chain([5]).map(|key| put(&format!("k{key:02}"))).collect();
-    assert_eq!(rig.refused(Command::Txn(txn(twice))), Rejection::DuplicateKey);
+    let deleted = |at: usize| {
+        if let OpResponse::Delete(answer) = &response.responses[at] {
+            answer.deleted
+        } else {
+            -1
+        }
+    };
+    assert_eq!(
+        (deleted(30), deleted(31)),
+        (1, 0),
+        "the second finds the first"
+    );
+    let twice: Vec<Op> = (0..40)
+        .chain([5])
+        .map(|key| put(&format!("k{key:02}")))
+        .collect();
+    assert_eq!(
+        rig.refused(Command::Txn(txn(twice))),
+        Rejection::DuplicateKey
+    );
 }
 
 #[test]
 fn read_only_transactions_are_of_one_revision_and_refused_like_ranges() {
     let mut rig = Rig::in_memory();
     rig.put("k", "");
-    let response = rig.reader().read_txn(&txn(vec![get("k"), get("x")])).unwrap();
-    assert_eq!((headers(&response), response.revision.get()), (vec![2, 2], 2));
+    let response = rig
+        .reader()
+        .read_txn(&txn(vec![get("k"), get("x")]))
+        .unwrap();
+    assert_eq!(
+        (headers(&response), response.revision.get()),
+        (vec![2, 2], 2)
+    );
     let future = txn(vec![Op::Range(read("k", "").at(Revision::new(3)))]);
-    assert!(matches!(rig.reader().read_txn(&future), Err(ReadError::Rejected(Rejection::FutureRevision))));
+    assert!(matches!(
+        rig.reader().read_txn(&future),
+        Err(ReadError::Rejected(Rejection::FutureRevision))
+    ));
 }
 
 #[test]
 fn a_guarded_command_is_carried_out_only_while_its_claims_hold() {
     let mut rig = Rig::in_memory();
-    rig.apply([grant(1), grant(2), put_leased("lk/1", 1), put_leased("lk/2", 2)]);
-    let token =
-        |rig: &Rig, key: &str| rig.reader().get_at(key.as_bytes(), Revision::new(3)).unwrap().unwrap().create_revision;
-    let (first, second) = (token(&rig, "lk/1"), token(&rig, "lk/2"));
+    rig.apply([
+        grant(1),
+        grant(2),
+        put_leased("lk/1", 1),
+        put_leased("lk/2", 2),
+    ]);
+    let token = |rig: &Rig, key: &str| {
+        rig.reader()
+            .get_at(key.as_bytes(), Revision::new(3))
+            .unwrap()
+            .unwrap()
+            .create_revision
+    };
+    let first = token(&rig, "lk/1");
+    let second = token(&rig, "lk/2");
     let under = |prefix: &'static str, token| {
-        let guards = recipes::encode_guards(&[Guard { prefix: prefix.into(), token }]).unwrap();
-        Command::Guarded { guards, command: Box::new(Command::Put(put_request("guarded", ""))) }
+        let guards = recipes::encode_guards(&[Guard {
+            prefix: prefix.into(),
+            token,
+        }])
+        .unwrap();
+        Command::Guarded {
+            guards,
+            command: Box::new(Command::Put(put_request("guarded", ""))),
+        }
     };
     let refusal = |current| Rejection::ClaimNotHeld { guard: 0, current };
-    assert_eq!(rig.refused(under("lk/", second)), refusal(Some(first)), "who waits does not hold");
+    assert_eq!(
+        rig.refused(under("lk/", second)),
+        refusal(Some(first)),
+        "who waits does not hold"
+    );
     assert_eq!(rig.refused(under("other/", first)), refusal(None));
     assert_eq!(rig.reader().revision(), second);
     rig.ok(under("lk/", first));
@@ -274,40 +449,70 @@ fn a_guarded_command_is_carried_out_only_while_its_claims_hold() {
 fn ranges_of_one_transaction_answer_so_much_together() {
     let mut rig = Rig::in_memory();
     rig.put("a", &"x".repeat(33 * 1024 * 1024));
-    let reads = |count| TxnRequest { success: vec![get("a"); count], ..TxnRequest::default() };
+    let reads = |count| TxnRequest {
+        success: vec![get("a"); count],
+        ..TxnRequest::default()
+    };
     assert_eq!(run(&mut rig, reads(1)).responses.len(), 1);
-    assert_eq!(rig.refused(Command::Txn(reads(2))), Rejection::RequestTooLarge);
-    let inner = TxnRequest { success: vec![get("a"), Op::Txn(reads(1)), put("b")], ..TxnRequest::default() };
+    assert_eq!(
+        rig.refused(Command::Txn(reads(2))),
+        Rejection::RequestTooLarge
+    );
+    let inner = TxnRequest {
+        success: vec![get("a"), Op::Txn(reads(1)), put("b")],
+        ..TxnRequest::default()
+    };
     assert_eq!(rig.refused(Command::Txn(inner)), Rejection::RequestTooLarge);
-    assert!(matches!(rig.reader().read_txn(&reads(2)), Err(ReadError::Rejected(Rejection::RequestTooLarge))));
+    assert!(matches!(
+        rig.reader().read_txn(&reads(2)),
+        Err(ReadError::Rejected(Rejection::RequestTooLarge))
+    ));
 }
 
 /// A scan takes time for each deleted key, and a transaction can have more than a hundred scans.
 #[test]
 fn a_transaction_reads_each_part_of_the_store_once() {
     let found = |batch: &WriteBatch<'_>, request: &RangeRequest| {
-        range::read(batch, request, Revision::ZERO, ReadBounds::NONE).unwrap().unwrap().response
+        range::read(batch, request, Revision::ZERO, ReadBounds::NONE)
+            .unwrap()
+            .unwrap()
+            .response
     };
     for mut rig in Rig::both() {
         rig.apply((10..40).map(|n| Command::Put(put_request(&format!("k{n}"), "v"))));
         rig.ok(delete("k10", "k20"));
-        let view = ReadView::at(&rig.machine.as_ref().unwrap().shared(), rig.reader().revision());
+        let view = ReadView::at(
+            &rig.machine.as_ref().unwrap().shared(),
+            rig.reader().revision(),
+        );
         let mut batch = WriteBatch::new(&view, &view.shared.leases);
         batch.record_scans();
         let first = found(&batch, &read("k10", "l").with_limit(2));
         assert_eq!((first.kvs[0].key.as_ref(), first.count), (&b"k20"[..], 20));
         let unread = batch.unread(&span("k10", "l"));
-        assert!(unread.iter().all(|part| !part.contains(b"k21")) && unread[0].contains(b"k30"), "{unread:?}");
+        assert!(
+            unread.iter().all(|part| !part.contains(b"k21")) && unread[0].contains(b"k30"),
+            "{unread:?}"
+        );
         assert_eq!(found(&batch, &read("k25", "l")).kvs.len(), 15);
-        assert_eq!(batch.delete(&delete_request("k20", "k30")).unwrap().deleted, 10);
+        assert_eq!(
+            batch.delete(&delete_request("k20", "k30")).unwrap().deleted,
+            10
+        );
         assert_eq!(batch.unread(&span("k", "l")), [span("k", "k10")]);
         batch.put(&put_request("k15", "v")).unwrap();
         batch.put(&put_request("k31", "new")).unwrap();
         let rest = found(&batch, &read("k", "l")).kvs;
-        assert_eq!((rest.len(), rest[0].key.as_ref(), rest[1].key.as_ref()), (11, &b"k15"[..], &b"k30"[..]));
+        assert_eq!(
+            (rest.len(), rest[0].key.as_ref(), rest[1].key.as_ref()),
+            (11, &b"k15"[..], &b"k30"[..])
+        );
         assert_eq!(rest[2].value, "new");
         assert_eq!(batch.unread(&span("a", "l")), [span("a", "k")]);
-        assert_eq!(batch.delete(&delete_request("k32", "l")).unwrap().deleted, 8);
+        assert_eq!(
+            batch.delete(&delete_request("k32", "l")).unwrap().deleted,
+            8
+        );
         assert_eq!(found(&batch, &read("k", "l")).kvs.len(), 3);
     }
 }
@@ -316,32 +521,76 @@ fn a_transaction_reads_each_part_of_the_store_once() {
 fn a_transaction_reads_the_store_once_and_not_again_and_again() {
     let mut rig = Rig::in_memory();
     rig.apply((0..600).map(|n| Command::Put(put_request(&format!("k{n}"), "v"))));
-    let sorted = || Op::Range(RangeRequest { order: SortOrder::Descend, ..read("k", "l") });
-    let counted = || Op::Range(RangeRequest { count_only: true, ..read("k", "l") });
-    let all = || Compare { range: span("k", "l"), result: CompareResult::Greater, operand: Operand::Version(0) };
+    let sorted = || {
+        Op::Range(RangeRequest {
+            order: SortOrder::Descend,
+            ..read("k", "l")
+        })
+    };
+    let counted = || {
+        Op::Range(RangeRequest {
+            count_only: true,
+            ..read("k", "l")
+        })
+    };
+    let all = || Compare {
+        range: span("k", "l"),
+        result: CompareResult::Greater,
+        operand: Operand::Version(0),
+    };
     rig.ok(Command::Txn(txn(vec![sorted(), sorted()])));
-    assert_eq!(rig.refused(Command::Txn(txn(vec![sorted(), sorted(), sorted()]))), Rejection::RequestTooLarge);
-    let compares = |count| Command::Txn(TxnRequest { compares: vec![all(); count], ..txn(vec![]) });
+    assert_eq!(
+        rig.refused(Command::Txn(txn(vec![sorted(), sorted(), sorted()]))),
+        Rejection::RequestTooLarge
+    );
+    let compares = |count| {
+        Command::Txn(TxnRequest {
+            compares: vec![all(); count],
+            ..txn(vec![])
+        })
+    };
     rig.ok(compares(2));
     assert_eq!(rig.refused(compares(3)), Rejection::RequestTooLarge);
-    let deletes = Command::Txn(txn(vec![sorted(), sorted(), Op::Delete(delete_request("k", "l"))]));
+    let deletes = Command::Txn(txn(vec![
+        sorted(),
+        sorted(),
+        Op::Delete(delete_request("k", "l")),
+    ]));
     assert_eq!(rig.refused(deletes), Rejection::RequestTooLarge);
-    // Reads of the past are never refused, because members keep different parts of it. The transaction still ends.
+    // Reads of the past are never refused, because members keep different parts of it. The
+    // transaction still ends.
     let past = || Op::Range(read("k", "l").at(Revision::new(600)));
     let response = run(&mut rig, txn(vec![past(), past(), past(), put("a")]));
     let found = response.responses[..3].iter().map(|answer| match answer {
         OpResponse::Range(answer) => (answer.kvs.len(), answer.more),
         other => panic!("{other:?}"),
     });
-    assert_eq!(found.collect::<Vec<_>>(), [(599, false), (599, false), (0, true)]);
-    assert_eq!(rig.refused(Command::Txn(txn(vec![past(), past(), past()]))), Rejection::RequestTooLarge);
+    assert_eq!(
+        found.collect::<Vec<_>>(),
+        [(599, false), (599, false), (0, true)]
+    );
+    assert_eq!(
+        rig.refused(Command::Txn(txn(vec![past(), past(), past()]))),
+        Rejection::RequestTooLarge
+    );
     // The responses are short, but the keys are read.
     for n in 0..3 {
         rig.put(&format!("long{n}"), &"v".repeat(2 * 1024 * 1024));
     }
-    let names = |count| txn(vec![Op::Range(RangeRequest { keys_only: true, ..read("long", "m") }); count]);
+    let names = |count| {
+        txn(vec![
+            Op::Range(RangeRequest {
+                keys_only: true,
+                ..read("long", "m")
+            });
+            count
+        ])
+    };
     rig.ok(Command::Txn(names(1)));
-    assert_eq!(rig.refused(Command::Txn(names(2))), Rejection::RequestTooLarge);
+    assert_eq!(
+        rig.refused(Command::Txn(names(2))),
+        Rejection::RequestTooLarge
+    );
     // Counting reads almost nothing.
     rig.ok(Command::Txn(txn((0..100).map(|_| counted()).collect())));
 }
@@ -350,10 +599,19 @@ fn a_transaction_reads_the_store_once_and_not_again_and_again() {
 fn a_sort_by_value_costs_more_than_other_sorts() {
     let mut rig = Rig::in_memory();
     rig.apply((0..300).map(|n| Command::Put(put_request(&format!("k{n}"), &"v".repeat(1000)))));
-    let sorted = |target| Op::Range(RangeRequest { order: SortOrder::Descend, target, ..read("k", "l") });
+    let sorted = |target| {
+        Op::Range(RangeRequest {
+            order: SortOrder::Descend,
+            target,
+            ..read("k", "l")
+        })
+    };
     let twice = |target| Command::Txn(txn(vec![sorted(target), sorted(target)]));
     rig.ok(twice(model::SortTarget::Mod));
-    assert_eq!(rig.refused(twice(model::SortTarget::Value)), Rejection::RequestTooLarge);
+    assert_eq!(
+        rig.refused(twice(model::SortTarget::Value)),
+        Rejection::RequestTooLarge
+    );
 }
 
 /// Conditions on single keys, and the previous versions of written ones, can be as large as ranges.
@@ -361,8 +619,17 @@ fn a_sort_by_value_costs_more_than_other_sorts() {
 fn a_transaction_reads_single_large_values_only_so_often() {
     let mut rig = Rig::in_memory();
     rig.put("a", &"x".repeat(50_000));
-    let condition = || Compare { range: span("a", ""), result: CompareResult::Greater, operand: Operand::Version(0) };
-    let compares = |count| Command::Txn(TxnRequest { compares: vec![condition(); count], ..txn(vec![]) });
+    let condition = || Compare {
+        range: span("a", ""),
+        result: CompareResult::Greater,
+        operand: Operand::Version(0),
+    };
+    let compares = |count| {
+        Command::Txn(TxnRequest {
+            compares: vec![condition(); count],
+            ..txn(vec![])
+        })
+    };
     rig.ok(compares(10));
     assert_eq!(rig.refused(compares(30)), Rejection::RequestTooLarge);
     let large: Vec<String> = (0..30).map(|n| format!("k{n}")).collect();
@@ -371,7 +638,10 @@ fn a_transaction_reads_single_large_values_only_so_often() {
     }
     let written = |op: fn(&str) -> Op| Command::Txn(txn(large.iter().map(|key| op(key)).collect()));
     assert_eq!(rig.refused(written(put)), Rejection::RequestTooLarge);
-    assert_eq!(rig.refused(written(|key| Op::Delete(delete_request(key, "")))), Rejection::RequestTooLarge);
+    assert_eq!(
+        rig.refused(written(|key| Op::Delete(delete_request(key, "")))),
+        Rejection::RequestTooLarge
+    );
 }
 
 #[test]
@@ -382,8 +652,14 @@ fn large_values_count_in_wide_deletes_and_are_not_all_recorded() {
     }
     rig.flush();
     let deletes = ["a", "b"].map(|start| Op::Delete(delete_request(start, &format!("{start}2"))));
-    assert_eq!(rig.refused(Command::Txn(txn(deletes.into()))), Rejection::RequestTooLarge);
-    let view = ReadView::at(&rig.machine.as_ref().unwrap().shared(), rig.reader().revision());
+    assert_eq!(
+        rig.refused(Command::Txn(txn(deletes.into()))),
+        Rejection::RequestTooLarge
+    );
+    let view = ReadView::at(
+        &rig.machine.as_ref().unwrap().shared(),
+        rig.reader().revision(),
+    );
     let mut batch = WriteBatch::new(&view, &view.shared.leases);
     batch.record_scans();
     assert_eq!(batch.scan(&span("a", "d")).count(), 3);
@@ -394,15 +670,26 @@ fn large_values_count_in_wide_deletes_and_are_not_all_recorded() {
 fn a_bounded_count_gives_up_at_large_values() {
     let mut rig = Rig::in_memory();
     rig.put("a1", &"x".repeat(100_000));
-    let count = RangeRequest { count_only: true, ..read("a", "b") };
+    let count = RangeRequest {
+        count_only: true,
+        ..read("a", "b")
+    };
     assert_eq!(rig.reader().range_within(&count, 10).unwrap(), None);
 }
 
 #[test]
 fn a_small_write_does_not_keep_the_memory_of_its_large_entry() {
     let failure = vec![Op::Put(put_request("padding", &"p".repeat(5000)))];
-    let padded = entry(0, Command::Txn(TxnRequest { failure, ..txn(vec![Op::Put(put_request("k", "v"))]) }));
-    let Payload::Command(encoded) = padded.payload.clone() else { unreachable!() };
+    let padded = entry(
+        0,
+        Command::Txn(TxnRequest {
+            failure,
+            ..txn(vec![Op::Put(put_request("k", "v"))])
+        }),
+    );
+    let Payload::Command(encoded) = padded.payload.clone() else {
+        unreachable!()
+    };
     let mut rig = Rig::in_memory();
     let applied = rig.machine().apply(vec![padded]).unwrap();
     assert_eq!(applied.batch.changes[0].events[0].kv.value, "v");

@@ -10,7 +10,9 @@ use bytes::Bytes;
 use model::{Level, RangeRequest};
 
 use super::rig::{Rig, bytes, put, span};
-use crate::{Fault, FjallPlace, Machine, MemoryPlace, MemoryStorage, Options, Storage, StorePlace, format};
+use crate::{
+    Fault, FjallPlace, Machine, MemoryPlace, MemoryStorage, Options, Storage, StorePlace, format,
+};
 
 fn both(test: impl Fn(&dyn Storage)) {
     test(&MemoryStorage::new());
@@ -24,7 +26,13 @@ fn open(path: impl AsRef<Path>) -> Result<Arc<dyn Storage>, Fault> {
 }
 
 fn ingest(storage: &dyn Storage, group: &[(&str, Option<&str>)]) {
-    storage.ingest(&mut group.iter().map(|(key, value)| (bytes(key), value.map(bytes)))).unwrap();
+    storage
+        .ingest(
+            &mut group
+                .iter()
+                .map(|(key, value)| (bytes(key), value.map(bytes))),
+        )
+        .unwrap();
 }
 
 #[test]
@@ -38,9 +46,14 @@ fn a_group_is_seen_by_views_that_are_opened_after_it_and_by_no_other() {
         assert_eq!(empty.get(b"a").unwrap(), None);
         assert_eq!(first.get(b"a").unwrap(), Some(bytes("1")));
         assert_eq!(first.get(b"c").unwrap(), None);
-        assert_eq!((second.get(b"a").unwrap(), second.get(b"b").unwrap()), (None, Some(Bytes::new())));
+        assert_eq!(
+            (second.get(b"a").unwrap(), second.get(b"b").unwrap()),
+            (None, Some(Bytes::new()))
+        );
         let keys = |view: &dyn crate::View| -> Vec<Bytes> {
-            view.range(Unbounded, Unbounded).map(|entry| entry.unwrap().0).collect()
+            view.range(Unbounded, Unbounded)
+                .map(|entry| entry.unwrap().0)
+                .collect()
         };
         assert_eq!(keys(&*first), ["a", "b"].map(bytes));
         assert_eq!(keys(&*second), ["b", "c"].map(bytes));
@@ -50,7 +63,10 @@ fn a_group_is_seen_by_views_that_are_opened_after_it_and_by_no_other() {
 #[test]
 fn ranges_take_any_bounds() {
     both(|storage| {
-        ingest(storage, &[("a", Some("")), ("b", Some("")), ("c", Some(""))]);
+        ingest(
+            storage,
+            &[("a", Some("")), ("b", Some("")), ("c", Some(""))],
+        );
         let view = storage.view();
         let count = |start, end| view.range(start, end).count();
         assert_eq!(count(Included(&b"a"[..]), Excluded(&b"c"[..])), 2);
@@ -69,10 +85,27 @@ fn ranges_take_any_bounds() {
 #[test]
 fn shelves_are_one_map_to_look_at() {
     both(|storage| {
-        let group = [&[0x00][..], &[0x01], &[0x27, 9], &[0x28], &[0x3f], &[0x40], &[0xff, 1]];
-        storage.ingest(&mut group.iter().map(|key| (Bytes::from_static(key), Some(Bytes::new())))).unwrap();
+        let group = [
+            &[0x00][..],
+            &[0x01],
+            &[0x27, 9],
+            &[0x28],
+            &[0x3f],
+            &[0x40],
+            &[0xff, 1],
+        ];
+        storage
+            .ingest(
+                &mut group
+                    .iter()
+                    .map(|key| (Bytes::from_static(key), Some(Bytes::new()))),
+            )
+            .unwrap();
         let view = storage.view();
-        let keys: Vec<Bytes> = view.range(Unbounded, Unbounded).map(|entry| entry.unwrap().0).collect();
+        let keys: Vec<Bytes> = view
+            .range(Unbounded, Unbounded)
+            .map(|entry| entry.unwrap().0)
+            .collect();
         assert_eq!(keys, group);
         assert!(group.iter().all(|key| view.get(key).unwrap().is_some()));
         assert_eq!(view.range(Included(&[0x01]), Excluded(&[0x40])).count(), 4);
@@ -85,12 +118,18 @@ fn discarding_deletes_exactly_the_given_range() {
     both(|storage| {
         let key = |number: u8| Bytes::from(vec![0x40, number]);
         for number in 0..6 {
-            storage.ingest(&mut std::iter::once((key(number), Some(Bytes::new())))).unwrap();
+            storage
+                .ingest(&mut std::iter::once((key(number), Some(Bytes::new()))))
+                .unwrap();
         }
         let before = storage.view();
         storage.discard(&key(0), &key(4)).unwrap();
         assert_eq!(before.range(Unbounded, Unbounded).count(), 6);
-        let left: Vec<Bytes> = storage.view().range(Unbounded, Unbounded).map(|entry| entry.unwrap().0).collect();
+        let left: Vec<Bytes> = storage
+            .view()
+            .range(Unbounded, Unbounded)
+            .map(|entry| entry.unwrap().0)
+            .collect();
         assert!(left.ends_with(&[key(4), key(5)]));
         storage.discard(&key(0), &key(0)).unwrap();
         storage.discard(&key(9), &[0x41]).unwrap();
@@ -102,7 +141,9 @@ fn discarding_deletes_exactly_the_given_range() {
 fn the_longest_key_is_taken() {
     both(|storage| {
         let key = Bytes::from(vec![1; crate::STORED_KEY_BYTES_MAX]);
-        storage.ingest(&mut std::iter::once((key.clone(), Some(Bytes::new())))).unwrap();
+        storage
+            .ingest(&mut std::iter::once((key.clone(), Some(Bytes::new()))))
+            .unwrap();
         let view = storage.view();
         assert_eq!(view.get(&key).unwrap(), Some(Bytes::new()));
         let longer = [&key[..], b"x"].concat();
@@ -117,18 +158,30 @@ fn groups_outlive_the_process_without_being_closed() {
     let path = directory.path().join("state");
     for round in 0..10_u8 {
         let storage = open(&path).unwrap();
-        assert_eq!(storage.view().range(Unbounded, Unbounded).count(), usize::from(round));
-        storage.ingest(&mut std::iter::once((Bytes::from(vec![round]), Some(bytes("v"))))).unwrap();
+        assert_eq!(
+            storage.view().range(Unbounded, Unbounded).count(),
+            usize::from(round)
+        );
+        storage
+            .ingest(&mut std::iter::once((
+                Bytes::from(vec![round]),
+                Some(bytes("v")),
+            )))
+            .unwrap();
         assert!(storage.disk_bytes() > 0);
         // The state after a crash: the directory as it is at one moment, while the store is open.
         let copy = directory.path().join(format!("copy{round}"));
         copy_at_one_moment(&path, &copy);
         let left = open(&copy).unwrap();
-        assert_eq!(left.view().range(Unbounded, Unbounded).count(), usize::from(round) + 1);
+        assert_eq!(
+            left.view().range(Unbounded, Unbounded).count(),
+            usize::from(round) + 1
+        );
     }
 }
 
-/// Copies the directory until no table was merged meanwhile, so that all tables in the manifests are there.
+/// Copies the directory until no table was merged meanwhile, so that all tables in the manifests
+/// are there.
 pub(super) fn copy_at_one_moment(from: &Path, to: &Path) {
     loop {
         let before = manifests(from);
@@ -164,8 +217,8 @@ fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Some disks block other requests while they free a large file. So merged, discarded and replaced tables are deleted
-/// gradually.
+/// Some disks block other requests while they free a large file. So merged, discarded and replaced
+/// tables are deleted gradually.
 #[test]
 fn deleted_tables_give_their_space_back_bit_by_bit() {
     let directory = tempfile::tempdir().unwrap();
@@ -186,10 +239,15 @@ fn deleted_tables_give_their_space_back_bit_by_bit() {
     let mut known = Vec::new();
     let mut new_tables = || {
         let all = large_files(directory.path());
-        let new: Vec<_> = all.into_iter().filter(|path| !known.contains(path)).collect();
+        let new: Vec<_> = all
+            .into_iter()
+            .filter(|path| !known.contains(path))
+            .collect();
         known.extend(new.clone());
         assert!(!new.is_empty());
-        new.into_iter().map(|path| (fs::File::open(&path).unwrap(), path)).collect::<Vec<_>>()
+        new.into_iter()
+            .map(|path| (fs::File::open(&path).unwrap(), path))
+            .collect::<Vec<_>>()
     };
     write(&*storage, 0x10, 1);
     write(&*storage, 0x10, 2);
@@ -202,12 +260,20 @@ fn deleted_tables_give_their_space_back_bit_by_bit() {
     let discarded = new_tables();
     storage.discard(&[0x40], &[0x41]).unwrap();
     move_on(&*storage);
-    wait_until_short(discarded.into_iter().filter(|(_, path)| !path.exists()).collect());
+    wait_until_short(
+        discarded
+            .into_iter()
+            .filter(|(_, path)| !path.exists())
+            .collect(),
+    );
 
     let mut staging = place.stage().unwrap();
-    staging.ingest(&mut std::iter::once((bytes("k"), Some(bytes("v"))))).unwrap();
-    let replaced =
-        large_files(&directory.path().join("state/1")).into_iter().map(|path| (fs::File::open(&path).unwrap(), path));
+    staging
+        .ingest(&mut std::iter::once((bytes("k"), Some(bytes("v")))))
+        .unwrap();
+    let replaced = large_files(&directory.path().join("state/1"))
+        .into_iter()
+        .map(|path| (fs::File::open(&path).unwrap(), path));
     let replaced = replaced.collect();
     let next = staging.publish().unwrap();
     drop(storage);
@@ -215,12 +281,22 @@ fn deleted_tables_give_their_space_back_bit_by_bit() {
     assert_eq!(next.view().range(Unbounded, Unbounded).count(), 1);
 }
 
-/// Makes a storage drop the tables that it kept for views: the newest view is replaced when another one is requested,
-/// and its tables are deleted by the next merge.
+/// Makes a storage drop the tables that it kept for views: the newest view is replaced when another
+/// one is requested, and its tables are deleted by the next merge.
 fn move_on(storage: &dyn Storage) {
     for round in ["1", "2"] {
-        storage.ingest(&mut std::iter::once((Bytes::from_static(&[0x10, 99]), Some(bytes(round))))).unwrap();
-        storage.ingest(&mut std::iter::once((Bytes::from_static(&[0x40, 99]), Some(bytes(round))))).unwrap();
+        storage
+            .ingest(&mut std::iter::once((
+                Bytes::from_static(&[0x10, 99]),
+                Some(bytes(round)),
+            )))
+            .unwrap();
+        storage
+            .ingest(&mut std::iter::once((
+                Bytes::from_static(&[0x40, 99]),
+                Some(bytes(round)),
+            )))
+            .unwrap();
         drop(storage.view());
         storage.compact().unwrap();
     }
@@ -229,9 +305,17 @@ fn move_on(storage: &dyn Storage) {
 /// All files above 5 MB in a directory.
 fn large_files(path: &Path) -> Vec<PathBuf> {
     let files = fs::read_dir(path).unwrap().map(|file| file.unwrap().path());
-    let found = files.flat_map(|file| if file.is_dir() { large_files(&file) } else { vec![file] });
+    let found = files.flat_map(|file| {
+        if file.is_dir() {
+            large_files(&file)
+        } else {
+            vec![file]
+        }
+    });
     // Files that were just deleted have disappeared meanwhile.
-    found.filter(|file| fs::metadata(file).is_ok_and(|it| it.is_dir() || it.len() > 5_000_000)).collect()
+    found
+        .filter(|file| fs::metadata(file).is_ok_and(|it| it.is_dir() || it.len() > 5_000_000))
+        .collect()
 }
 
 fn wait_until_short(files: Vec<(fs::File, PathBuf)>) {
@@ -255,14 +339,23 @@ fn a_group_that_is_cut_off_has_reached_the_last_shelves_and_not_the_first() {
     let manifest = path.join("1/keyspaces/1/current");
     fs::rename(&manifest, path.join("kept")).unwrap();
     fs::create_dir(&manifest).unwrap();
-    let mut group = [0x00, 0x30, 0x40].map(|first| (Bytes::from(vec![first]), Some(Bytes::new()))).into_iter();
+    let mut group = [0x00, 0x30, 0x40]
+        .map(|first| (Bytes::from(vec![first]), Some(Bytes::new())))
+        .into_iter();
     assert!(storage.ingest(&mut group).is_err());
     drop(storage);
     fs::remove_dir(&manifest).unwrap();
     fs::rename(path.join("kept"), &manifest).unwrap();
     let storage = open(&path).unwrap();
-    let left: Vec<Bytes> = storage.view().range(Unbounded, Unbounded).map(|entry| entry.unwrap().0).collect();
-    assert_eq!(left, [Bytes::from_static(&[0x30]), Bytes::from_static(&[0x40])]);
+    let left: Vec<Bytes> = storage
+        .view()
+        .range(Unbounded, Unbounded)
+        .map(|entry| entry.unwrap().0)
+        .collect();
+    assert_eq!(
+        left,
+        [Bytes::from_static(&[0x30]), Bytes::from_static(&[0x40])]
+    );
 }
 
 #[test]
@@ -283,7 +376,13 @@ fn foreign_files_are_refused_and_not_changed() {
     drop(storage);
 
     let other = directory.path().join("other");
-    drop(fjall::Database::builder(&other).open().unwrap().keyspace("theirs", Default::default).unwrap());
+    drop(
+        fjall::Database::builder(&other)
+            .open()
+            .unwrap()
+            .keyspace("theirs", Default::default)
+            .unwrap(),
+    );
     assert!(matches!(open(&other), Err(Fault::ForeignDirectory { .. })));
     let file = directory.path().join("file");
     fs::write(&file, "").unwrap();
@@ -294,7 +393,11 @@ fn foreign_files_are_refused_and_not_changed() {
 #[test]
 fn a_store_of_another_program_or_level_is_refused() {
     let open = |storage: MemoryStorage| {
-        Machine::open(Arc::new(MemoryPlace::over(Arc::new(storage))), Options::default()).map(drop)
+        Machine::open(
+            Arc::new(MemoryPlace::over(Arc::new(storage))),
+            Options::default(),
+        )
+        .map(drop)
     };
     let storage = MemoryStorage::new();
     ingest(&storage, &[("something", Some("else"))]);
@@ -302,15 +405,31 @@ fn a_store_of_another_program_or_level_is_refused() {
 
     let marked = |magic: &[u8], head: Option<u32>| {
         let storage = MemoryStorage::new();
-        let head = head.map(|level| (format::HEAD_KEY, Some(Bytes::copy_from_slice(&level.to_be_bytes()))));
+        let head = head.map(|level| {
+            (
+                format::HEAD_KEY,
+                Some(Bytes::copy_from_slice(&level.to_be_bytes())),
+            )
+        });
         let magic = (format::MAGIC_KEY, Some(Bytes::copy_from_slice(magic)));
-        storage.ingest(&mut std::iter::once(magic).chain(head)).unwrap();
+        storage
+            .ingest(&mut std::iter::once(magic).chain(head))
+            .unwrap();
         storage
     };
     let newer = Some(Level::NEWEST.next().get());
-    assert!(matches!(open(marked(&format::MAGIC, newer)), Err(Fault::UnsupportedLevel(_))));
-    assert!(matches!(open(marked(b"QUORATE", newer)), Err(Fault::ForeignData)));
-    assert!(matches!(open(marked(&format::MAGIC, None)), Err(Fault::Damaged(_))));
+    assert!(matches!(
+        open(marked(&format::MAGIC, newer)),
+        Err(Fault::UnsupportedLevel(_))
+    ));
+    assert!(matches!(
+        open(marked(b"QUORATE", newer)),
+        Err(Fault::ForeignData)
+    ));
+    assert!(matches!(
+        open(marked(&format::MAGIC, None)),
+        Err(Fault::Damaged(_))
+    ));
 }
 
 #[test]
@@ -329,12 +448,18 @@ fn a_flipped_bit_is_a_fault_not_an_answer() {
     }
     let storage = rig.place.open().unwrap();
     assert!(storage.view().get(&format::current_key(b"k")).is_err());
-    assert!(storage.view().range(Unbounded, Unbounded).any(|entry| entry.is_err()));
+    assert!(
+        storage
+            .view()
+            .range(Unbounded, Unbounded)
+            .any(|entry| entry.is_err())
+    );
     drop(storage);
     assert!(Machine::open(Arc::clone(&rig.place), Options::default()).is_err());
 }
 
-/// For every flipped bit in flushed data, a read returns the written data or a fault: never other data, and no panic.
+/// For every flipped bit in flushed data, a read returns the written data or a fault: never other
+/// data, and no panic.
 #[test]
 fn k22_a_flipped_bit_changes_no_answer_wherever_it_is() {
     const PLACES: usize = 40;
@@ -357,7 +482,12 @@ fn k22_a_flipped_bit_changes_no_answer_wherever_it_is() {
             damaged[content.len() * place / PLACES] ^= 1 << (place % 8);
             fs::write(&table, damaged).unwrap();
             match all(&*rig.place) {
-                Ok(read) => assert_eq!(read, whole, "bit at {place}/{PLACES} of {}", table.display()),
+                Ok(read) => assert_eq!(
+                    read,
+                    whole,
+                    "bit at {place}/{PLACES} of {}",
+                    table.display()
+                ),
                 Err(_) => faults += 1,
             }
         }
@@ -367,15 +497,19 @@ fn k22_a_flipped_bit_changes_no_answer_wherever_it_is() {
     assert_eq!(all(&*rig.place).unwrap(), whole);
 }
 
-/// A closed store with the keys k0000 to k1999 and a flipped bit in one of its tables, and the original content of that
-/// table.
+/// A closed store with the keys k0000 to k1999 and a flipped bit in one of its tables, and the
+/// original content of that table.
 fn damaged() -> (Rig, PathBuf, Vec<u8>) {
     let mut rig = Rig::on_disk();
     for key in 0..2_000 {
         rig.put(&format!("k{key:04}"), &"value ".repeat(20));
     }
     rig.flush();
-    let table = rig.tables().into_iter().max_by_key(|table| fs::metadata(table).unwrap().len()).unwrap();
+    let table = rig
+        .tables()
+        .into_iter()
+        .max_by_key(|table| fs::metadata(table).unwrap().len())
+        .unwrap();
     rig.close();
     let whole = fs::read(&table).unwrap();
     let mut damaged = whole.clone();
@@ -384,7 +518,8 @@ fn damaged() -> (Rig, PathBuf, Vec<u8>) {
     (rig, table, whole)
 }
 
-/// After a failed merge, fjall stops merging, and the store would only grow. The next flushes report it.
+/// After a failed merge, fjall stops merging, and the store would only grow. The next flushes
+/// report it.
 #[test]
 fn k22_a_merge_that_fails_is_noticed() {
     let (mut rig, ..) = damaged();
@@ -406,11 +541,19 @@ fn k22_a_store_that_could_not_be_read_is_looked_through_when_it_is_opened_again(
     let storage = rig.place.open().unwrap();
     storage.examine().unwrap();
     assert!(!storage.has_failed());
-    assert!(storage.view().range(Unbounded, Unbounded).any(|entry| entry.is_err()));
+    assert!(
+        storage
+            .view()
+            .range(Unbounded, Unbounded)
+            .any(|entry| entry.is_err())
+    );
     assert!(storage.has_failed());
     drop(storage);
     for _ in 0..2 {
-        assert!(matches!(rig.place.open().unwrap().examine(), Err(Fault::Storage(_))));
+        assert!(matches!(
+            rig.place.open().unwrap().examine(),
+            Err(Fault::Storage(_))
+        ));
     }
     fs::write(&table, whole).unwrap();
     rig.place.open().unwrap().examine().unwrap();
@@ -424,16 +567,26 @@ fn k22_a_store_that_could_not_be_read_is_looked_through_when_it_is_opened_again(
 fn a_seek_among_long_keys_reads_little() {
     let bytes_read = || {
         let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
-        counters.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse::<usize>().unwrap()
+        counters
+            .lines()
+            .find_map(|line| line.strip_prefix("rchar: "))
+            .unwrap()
+            .parse::<usize>()
+            .unwrap()
     };
     let key = |number: usize| format!("{}{number:05}", "k".repeat(4000));
     let mut rig = Rig::on_disk();
     rig.apply((0..2500).map(|number| put(&key(number), "")));
     rig.flush();
-    let (reader, before) = (rig.reader(), bytes_read());
+    let reader = rig.reader();
+    let before = bytes_read();
     for number in (0..2000).step_by(100) {
         let one = RangeRequest::new(span(&key(number), &key(number + 1)));
         assert_eq!(reader.range(&one).unwrap().count, 1);
     }
-    assert!(bytes_read() - before < 4_000_000, "{} bytes", bytes_read() - before);
+    assert!(
+        bytes_read() - before < 4_000_000,
+        "{} bytes",
+        bytes_read() - before
+    );
 }

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer, KeyIdMethod, KeyPair,
-    KeyUsagePurpose, RevokedCertParams, SerialNumber,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer,
+    KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber,
 };
 use tempfile::TempDir;
 use time::{Duration, OffsetDateTime};
@@ -43,14 +43,18 @@ impl Authority {
         let certificate = params.self_signed(&key).expect("an authority");
         fs::write(folder.path().join("ca.pem"), certificate.pem()).expect("written");
         fs::write(folder.path().join("ca.key"), key.serialize_pem()).expect("written");
-        Self { folder, issuer: Issuer::new(params, key) }
+        Self {
+            folder,
+            issuer: Issuer::new(params, key),
+        }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
-    /// Writes `NAME.pem` and `NAME.key`: a certificate for the host `localhost` and the common name `NAME`.
+    /// Writes `NAME.pem` and `NAME.key`: a certificate for the host `localhost` and the common name
+    /// `NAME`.
     pub(crate) fn sign(&self, name: &str, serial: u64, validity: Validity) {
         self.sign_with(name, serial, validity, |_| {});
     }
@@ -66,7 +70,8 @@ impl Authority {
         let mut params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
         params.distinguished_name.push(DnType::CommonName, name);
         params.serial_number = Some(SerialNumber::from(serial));
-        let (now, day) = (OffsetDateTime::now_utc(), Duration::days(1));
+        let now = OffsetDateTime::now_utc();
+        let day = Duration::days(1);
         (params.not_before, params.not_after) = match validity {
             Validity::Now => (now - day, now + day),
             Validity::Past => (now - 2 * day, now - day),
@@ -79,21 +84,43 @@ impl Authority {
         fs::write(self.path(&format!("{name}.pem")), certificate.pem()).expect("written");
     }
 
-    /// Writes `NAME.pem` and `NAME.key`: a certificate of an intermediate authority's client. The chain has the certificate of that
-    /// authority at this place, counted from 1, after unrelated ones. `change` changes the parameters of that authority.
-    pub(crate) fn sign_by_intermediate(&self, name: &str, place: usize, change: impl FnOnce(&mut CertificateParams)) {
+    /// Writes `NAME.pem` and `NAME.key`: a certificate of an intermediate authority's client. The
+    /// chain has the certificate of that authority at this place, counted from 1, after unrelated
+    /// ones. `change` changes the parameters of that authority.
+    pub(crate) fn sign_by_intermediate(
+        &self,
+        name: &str,
+        place: usize,
+        change: impl FnOnce(&mut CertificateParams),
+    ) {
         let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, "intermediate");
+        params
+            .distinguished_name
+            .push(DnType::CommonName, "intermediate");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         change(&mut params);
         let [key_of_intermediate, key] = [(); 2].map(|()| KeyPair::generate().expect("a key"));
-        let intermediate = params.signed_by(&key_of_intermediate, &self.issuer).expect("a certificate").pem();
+        let intermediate = params
+            .signed_by(&key_of_intermediate, &self.issuer)
+            .expect("a certificate")
+            .pem();
         let issuer = Issuer::new(params, key_of_intermediate);
         let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
-        let own = params.signed_by(&key, &issuer).expect("a certificate").pem();
-        let unrelated = params.self_signed(&key).expect("a certificate").pem().repeat(place - 1);
+        let own = params
+            .signed_by(&key, &issuer)
+            .expect("a certificate")
+            .pem();
+        let unrelated = params
+            .self_signed(&key)
+            .expect("a certificate")
+            .pem()
+            .repeat(place - 1);
         fs::write(self.path(&format!("{name}.key")), key.serialize_pem()).expect("written");
-        fs::write(self.path(&format!("{name}.pem")), [own, unrelated, intermediate].concat()).expect("written");
+        fs::write(
+            self.path(&format!("{name}.pem")),
+            [own, unrelated, intermediate].concat(),
+        )
+        .expect("written");
     }
 
     /// Writes `crl.pem` and `crl.der`, which revoke the certificates with these numbers.
@@ -131,13 +158,23 @@ impl Authority {
 
     /// Callers with a certificate of this authority.
     pub(crate) fn certified(&self) -> Callers {
-        Callers::Certified { trusted_ca: self.path("ca.pem"), crl: None, allowed: Vec::new(), names_user: true }
+        Callers::Certified {
+            trusted_ca: self.path("ca.pem"),
+            crl: None,
+            allowed: Vec::new(),
+            names_user: true,
+        }
     }
 
     /// Returns a client with the certificate of `name`, or without a certificate.
     pub(crate) fn client(&self, name: Option<&str>) -> Client {
         Client {
-            identity: name.map(|name| (self.path(&format!("{name}.pem")), self.path(&format!("{name}.key")))),
+            identity: name.map(|name| {
+                (
+                    self.path(&format!("{name}.pem")),
+                    self.path(&format!("{name}.key")),
+                )
+            }),
             trust: Trust::Authorities(self.path("ca.pem")),
             policy: Policy::default(),
             protocols: &["h2"],

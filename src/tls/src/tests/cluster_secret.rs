@@ -10,11 +10,16 @@ use crate::{Callers, Client, ClusterCertificate, Policy, Server, Trust};
 const OLD: &str = "jdHWNgqhb2zZCsbNOOj3OYDEcYsbBqIhPaCPzY3xbHA=";
 const NEW: &str = "5LtSZmkqjaRfRbG0C5ZYVwzjbGtYNTxoDnBNoDr5N0I=";
 
-/// The certificate configuration of a member on `localhost`, with this text in the file of the secret.
+/// The certificate configuration of a member on `localhost`, with this text in the file of the
+/// secret.
 fn certificate(folder: &TempDir, secrets: &str) -> ClusterCertificate {
     let secret = folder.path().join("secret");
     fs::write(&secret, secrets).expect("written");
-    ClusterCertificate { secret, folder: folder.path().join("made"), hosts: vec!["localhost".to_owned()] }
+    ClusterCertificate {
+        secret,
+        folder: folder.path().join("made"),
+        hosts: vec!["localhost".to_owned()],
+    }
 }
 
 /// A member as server and as caller, and the folder with its files.
@@ -22,21 +27,37 @@ fn member(secrets: &str) -> (TempDir, Server, Client) {
     let folder = TempDir::new().expect("a folder");
     let certificate = certificate(&folder, secrets);
     certificate.issue().expect("a certificate");
-    let ((cert, key), authorities) = (certificate.pair(), certificate.authorities());
-    let callers =
-        Callers::Certified { trusted_ca: authorities.clone(), crl: None, allowed: Vec::new(), names_user: true };
+    let (cert, key) = certificate.pair();
+    let authorities = certificate.authorities();
+    let callers = Callers::Certified {
+        trusted_ca: authorities.clone(),
+        crl: None,
+        allowed: Vec::new(),
+        names_user: true,
+    };
     let client = Client {
         identity: Some((cert.clone(), key.clone())),
         trust: Trust::Authorities(authorities),
         policy: Policy::default(),
         protocols: &["h2"],
     };
-    (folder, Server { cert, key, callers, policy: Policy::default(), protocols: &["h2"] }, client)
+    (
+        folder,
+        Server {
+            cert,
+            key,
+            callers,
+            policy: Policy::default(),
+            protocols: &["h2"],
+        },
+        client,
+    )
 }
 
 #[tokio::test]
 async fn members_trust_certificates_of_the_secrets_that_they_have() {
-    let (both, swapped) = (format!("{OLD}\n{NEW}\n"), format!("{NEW}\n{OLD}\n"));
+    let both = format!("{OLD}\n{NEW}\n");
+    let swapped = format!("{NEW}\n{OLD}\n");
     for (server, client, is_trusted) in [
         (OLD, OLD, true),
         (OLD, NEW, false),
@@ -48,7 +69,8 @@ async fn members_trust_certificates_of_the_secrets_that_they_have() {
         (&swapped, NEW, true),
         (&both, NEW, false),
     ] {
-        let ((_one, served, _), (_another, _, calling)) = (member(server), member(client));
+        let (_one, served, _) = member(server);
+        let (_another, _, calling) = member(client);
         let outcome = connect(served, calling, "localhost").await;
         if is_trusted {
             outcome.unwrap_or_else(|error| panic!("{client:?} calls {server:?}: {error}"));
@@ -61,9 +83,24 @@ async fn members_trust_certificates_of_the_secrets_that_they_have() {
 #[test]
 fn a_file_without_a_good_secret_is_refused_and_not_shown() {
     let folder = TempDir::new().expect("a folder");
-    for secrets in ["", "\n\n", "swordfish", &format!("{OLD}\nswordfish"), &[OLD, NEW, OLD].join("\n")] {
-        let error = certificate(&folder, secrets).issue().expect_err("no good secret").to_string();
-        assert!(error.contains("at least 32 characters (`openssl rand -base64 32`"), "{error}");
-        assert!(!error.contains("swordfish") && !error.contains(OLD), "{error}");
+    for secrets in [
+        "",
+        "\n\n",
+        "swordfish",
+        &format!("{OLD}\nswordfish"),
+        &[OLD, NEW, OLD].join("\n"),
+    ] {
+        let error = certificate(&folder, secrets)
+            .issue()
+            .expect_err("no good secret")
+            .to_string();
+        assert!(
+            error.contains("at least 32 characters (`openssl rand -base64 32`"),
+            "{error}"
+        );
+        assert!(
+            !error.contains("swordfish") && !error.contains(OLD),
+            "{error}"
+        );
     }
 }

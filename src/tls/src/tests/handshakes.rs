@@ -8,14 +8,19 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::authority::{Authority, Validity};
 use crate::{
-    Acceptor, Callers, CertifiedName, Client, Connector, Policy, Server, ServerName, Trust, Version, self_signed,
+    Acceptor, Callers, CertifiedName, Client, Connector, Policy, Server, ServerName, Trust,
+    Version, self_signed,
 };
 
 /// Size of the pipe: a whole handshake fits.
 const PIPE_BYTES: usize = 64 * 1024;
 
 /// The result of a connection: the common name that the server saw, or the reason for the failure.
-pub(super) async fn connect(server: Server, client: Client, host: &'static str) -> io::Result<Option<String>> {
+pub(super) async fn connect(
+    server: Server,
+    client: Client,
+    host: &'static str,
+) -> io::Result<Option<String>> {
     let acceptor = Acceptor::new(server).expect("files of the server");
     let connector = Connector::new(client).expect("files of the client");
     let (near, far) = duplex(PIPE_BYTES);
@@ -54,23 +59,48 @@ fn made() -> Authority {
 fn a_key_of_another_certificate_is_refused_in_words() {
     let authority = made();
     let key = authority.server("anna", Callers::Anyone).key;
-    let error = Acceptor::new(Server { key, ..authority.server("server", Callers::Anyone) }).expect_err("no pair");
-    assert!(error.to_string().contains("this key does not belong to the certificate in "), "{error}");
+    let error = Acceptor::new(Server {
+        key,
+        ..authority.server("server", Callers::Anyone)
+    })
+    .expect_err("no pair");
+    assert!(
+        error
+            .to_string()
+            .contains("this key does not belong to the certificate in "),
+        "{error}"
+    );
 }
 
 #[test]
 fn the_curve_p_521_is_refused_in_words() {
-    let (authority, file) = (made(), PathBuf::from("tests/p521.pem"));
+    let authority = made();
+    let file = PathBuf::from("tests/p521.pem");
     let server = authority.server("server", Callers::Anyone);
-    let own = Acceptor::new(Server { cert: file.clone(), key: file.clone(), ..server.clone() });
-    let callers = Callers::Certified { trusted_ca: file, crl: None, allowed: Vec::new(), names_user: true };
+    let own = Acceptor::new(Server {
+        cert: file.clone(),
+        key: file.clone(),
+        ..server.clone()
+    });
+    let callers = Callers::Certified {
+        trusted_ca: file,
+        crl: None,
+        allowed: Vec::new(),
+        names_user: true,
+    };
     for refused in [own, Acceptor::new(Server { callers, ..server })] {
-        let error = refused.expect_err("a curve that is not supported").to_string();
-        assert_eq!(error, "tests/p521.pem: keys of the curve P-521 are not supported: use one of P-256 or P-384");
+        let error = refused
+            .expect_err("a curve that is not supported")
+            .to_string();
+        assert_eq!(
+            error,
+            "tests/p521.pem: keys of the curve P-521 are not supported: use one of P-256 or P-384"
+        );
     }
 }
 
-/// A caller without credentials could make the server try all orders of many certificates with one name.
+/// A caller without credentials could make the server try all orders of many certificates with one
+/// name.
 #[tokio::test]
 async fn only_the_first_five_intermediate_certificates_count() {
     let authority = made();
@@ -78,17 +108,34 @@ async fn only_the_first_five_intermediate_certificates_count() {
         authority.sign_by_intermediate("far", place, |_| {});
         let server = authority.server("server", authority.certified());
         let called = connect(server, authority.client(Some("far")), "localhost").await;
-        let calling = connect(authority.server("far", Callers::Anyone), authority.client(None), "localhost").await;
-        assert_eq!([called.is_ok(), calling.is_ok()], [is_found; 2], "{place}: {called:?}, {calling:?}");
+        let calling = connect(
+            authority.server("far", Callers::Anyone),
+            authority.client(None),
+            "localhost",
+        )
+        .await;
+        assert_eq!(
+            [called.is_ok(), calling.is_ok()],
+            [is_found; 2],
+            "{place}: {called:?}, {calling:?}"
+        );
     }
 }
 
 #[tokio::test]
 async fn a_certified_caller_is_known_by_its_name() {
     let authority = made();
-    let seen = connect(authority.server("server", authority.certified()), authority.client(Some("anna")), "localhost");
+    let seen = connect(
+        authority.server("server", authority.certified()),
+        authority.client(Some("anna")),
+        "localhost",
+    );
     assert_eq!(seen.await.expect("both are right").as_deref(), Some("anna"));
-    let seen = connect(authority.server("server", Callers::Anyone), authority.client(None), "localhost");
+    let seen = connect(
+        authority.server("server", Callers::Anyone),
+        authority.client(None),
+        "localhost",
+    );
     assert_eq!(seen.await.expect("no certificate is needed"), None);
 }
 
@@ -99,26 +146,54 @@ async fn untrusted_servers_are_refused() {
     authority.sign("early", 4, Validity::Future);
     let client = || authority.client(None);
     for (name, reason) in [("expired", "Expired"), ("early", "NotValidYet")] {
-        assert_refused(connect(authority.server(name, Callers::Anyone), client(), "localhost").await, reason);
+        assert_refused(
+            connect(
+                authority.server(name, Callers::Anyone),
+                client(),
+                "localhost",
+            )
+            .await,
+            reason,
+        );
     }
-    let other = connect(authority.server("server", Callers::Anyone), client(), "elsewhere").await;
+    let other = connect(
+        authority.server("server", Callers::Anyone),
+        client(),
+        "elsewhere",
+    )
+    .await;
     assert_refused(other, "NotValidForName");
     let stranger = made();
-    let other = connect(stranger.server("server", Callers::Anyone), client(), "localhost").await;
+    let other = connect(
+        stranger.server("server", Callers::Anyone),
+        client(),
+        "localhost",
+    )
+    .await;
     assert_refused(other, "InvalidCertificate");
 }
 
 #[tokio::test]
 async fn untrusted_callers_are_refused() {
-    let (authority, stranger) = (made(), made());
+    let authority = made();
+    let stranger = made();
     authority.sign("expired", 3, Validity::Past);
     authority.sign("early", 4, Validity::Future);
     let server = || authority.server("server", authority.certified());
     for name in [None, Some("expired"), Some("early")] {
-        assert_refused(connect(server(), authority.client(name), "localhost").await, "AlertReceived");
+        assert_refused(
+            connect(server(), authority.client(name), "localhost").await,
+            "AlertReceived",
+        );
     }
-    let client = Client { trust: Trust::Authorities(authority.path("ca.pem")), ..stranger.client(Some("anna")) };
-    assert_refused(connect(server(), client, "localhost").await, "AlertReceived");
+    let client = Client {
+        trust: Trust::Authorities(authority.path("ca.pem")),
+        ..stranger.client(Some("anna"))
+    };
+    assert_refused(
+        connect(server(), client, "localhost").await,
+        "AlertReceived",
+    );
 }
 
 #[tokio::test]
@@ -134,8 +209,13 @@ async fn revoked_callers_are_refused_by_lists_of_both_forms() {
             names_user: true,
         };
         let server = || authority.server("server", callers.clone());
-        assert_refused(connect(server(), authority.client(Some("berta")), "localhost").await, "CertificateRevoked");
-        connect(server(), authority.client(Some("anna")), "localhost").await.expect("not revoked");
+        assert_refused(
+            connect(server(), authority.client(Some("berta")), "localhost").await,
+            "CertificateRevoked",
+        );
+        connect(server(), authority.client(Some("anna")), "localhost")
+            .await
+            .expect("not revoked");
     }
 }
 
@@ -158,7 +238,12 @@ async fn certificates_of_callers_may_have_to_contain_a_name() {
             allowed: allowed.clone(),
             names_user: true,
         };
-        let outcome = connect(authority.server("server", callers), authority.client(Some("anna")), "localhost").await;
+        let outcome = connect(
+            authority.server("server", callers),
+            authority.client(Some("anna")),
+            "localhost",
+        )
+        .await;
         assert_eq!(outcome.is_ok(), is_in, "{allowed:?}: {outcome:?}");
     }
 }
@@ -168,9 +253,22 @@ async fn a_certificate_names_the_user_only_if_the_server_is_set_up_for_that() {
     let authority = made();
     for names_user in [true, false] {
         let trusted_ca = authority.path("ca.pem");
-        let callers = Callers::Certified { trusted_ca, crl: None, allowed: Vec::new(), names_user };
-        let user = connect(authority.server("server", callers), authority.client(Some("anna")), "localhost").await;
-        assert_eq!(user.expect("trusted").as_deref(), names_user.then_some("anna"));
+        let callers = Callers::Certified {
+            trusted_ca,
+            crl: None,
+            allowed: Vec::new(),
+            names_user,
+        };
+        let user = connect(
+            authority.server("server", callers),
+            authority.client(Some("anna")),
+            "localhost",
+        )
+        .await;
+        assert_eq!(
+            user.expect("trusted").as_deref(),
+            names_user.then_some("anna")
+        );
     }
 }
 
@@ -178,11 +276,25 @@ async fn a_certificate_names_the_user_only_if_the_server_is_set_up_for_that() {
 async fn versions_must_meet() {
     let authority = made();
     let only = |version| Policy::new(version, version, &[]).expect("a policy");
-    for (ours, theirs) in [(Version::Tls12, Version::Tls13), (Version::Tls13, Version::Tls12)] {
-        let server = |version| Server { policy: only(version), ..authority.server("server", Callers::Anyone) };
-        let client = || Client { policy: only(theirs), ..authority.client(None) };
-        assert_refused(connect(server(ours), client(), "localhost").await, "ProtocolVersion");
-        connect(server(theirs), client(), "localhost").await.expect("the same version");
+    for (ours, theirs) in [
+        (Version::Tls12, Version::Tls13),
+        (Version::Tls13, Version::Tls12),
+    ] {
+        let server = |version| Server {
+            policy: only(version),
+            ..authority.server("server", Callers::Anyone)
+        };
+        let client = || Client {
+            policy: only(theirs),
+            ..authority.client(None)
+        };
+        assert_refused(
+            connect(server(ours), client(), "localhost").await,
+            "ProtocolVersion",
+        );
+        connect(server(theirs), client(), "localhost")
+            .await
+            .expect("the same version");
     }
 }
 
@@ -208,27 +320,49 @@ async fn a_caller_without_a_certificate_gets_the_refusal_while_it_sends() {
     let calling = async {
         let stream = TcpStream::connect(address).await.expect("a connection");
         let name = ServerName::try_from("localhost").expect("a name");
-        let mut stream = connector.connect(name, stream).await.expect("the client's part is done");
-        stream.get_ref().0.peek(&mut [0]).await.expect("the refusal is there");
+        let mut stream = connector
+            .connect(name, stream)
+            .await
+            .expect("the client's part is done");
+        stream
+            .get_ref()
+            .0
+            .peek(&mut [0])
+            .await
+            .expect("the refusal is there");
         for line in ["GET / HTTP/1.1\r\n", "host: member\r\n"] {
-            stream.write_all(line.as_bytes()).await.expect("the connection is not broken");
+            stream
+                .write_all(line.as_bytes())
+                .await
+                .expect("the connection is not broken");
             stream.flush().await.expect("the connection is not broken");
         }
         stream.read(&mut [0]).await.expect_err("the refusal")
     };
     let (_, refusal) = tokio::join!(called, calling);
-    assert!(refusal.to_string().contains("CertificateRequired"), "{refusal}");
+    assert!(
+        refusal.to_string().contains("CertificateRequired"),
+        "{refusal}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn older_versions_and_plain_text_are_refused() {
     let authority = made();
     let acceptor = Acceptor::new(authority.server("server", Callers::Anyone)).expect("files");
-    for (sent, reason) in [(hello_of_tls_1_1(), ""), (b"GET / HTTP/1.1\r\nhost: a\r\n\r\n".to_vec(), "InvalidMessage")]
-    {
+    for (sent, reason) in [
+        (hello_of_tls_1_1(), ""),
+        (
+            b"GET / HTTP/1.1\r\nhost: a\r\n\r\n".to_vec(),
+            "InvalidMessage",
+        ),
+    ] {
         let (mut near, far) = duplex(PIPE_BYTES);
         near.write_all(&sent).await.expect("space");
-        let refused = acceptor.accept(far).await.expect_err("neither is supported");
+        let refused = acceptor
+            .accept(far)
+            .await
+            .expect_err("neither is supported");
         assert!(format!("{refused:?}").contains(reason), "{refused:?}");
         let mut answer = Vec::new();
         near.read_to_end(&mut answer).await.expect("an end");
@@ -241,7 +375,10 @@ async fn only_clients_that_trust_all_servers_trust_self_signed_certificates() {
     let folder = tempfile::tempdir().expect("a folder");
     let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
     let made = self_signed(folder.path(), &hosts, 1).expect("a certificate");
-    assert_eq!(self_signed(folder.path(), &hosts, 1).expect("the same"), made);
+    assert_eq!(
+        self_signed(folder.path(), &hosts, 1).expect("the same"),
+        made
+    );
     let server = Server {
         cert: made.cert,
         key: made.key,
@@ -249,9 +386,19 @@ async fn only_clients_that_trust_all_servers_trust_self_signed_certificates() {
         policy: Policy::default(),
         protocols: &["h2"],
     };
-    let trusting = |trust| Client { identity: None, trust, policy: Policy::default(), protocols: &["h2"] };
-    connect(server.clone(), trusting(Trust::AnyServer), "elsewhere").await.expect("every server is trusted");
+    let trusting = |trust| Client {
+        identity: None,
+        trust,
+        policy: Policy::default(),
+        protocols: &["h2"],
+    };
+    connect(server.clone(), trusting(Trust::AnyServer), "elsewhere")
+        .await
+        .expect("every server is trusted");
     let authority = Authority::new();
     let other = trusting(Trust::Authorities(authority.path("ca.pem")));
-    assert_refused(connect(server, other, "localhost").await, "InvalidCertificate");
+    assert_refused(
+        connect(server, other, "localhost").await,
+        "InvalidCertificate",
+    );
 }

@@ -15,7 +15,10 @@ use crate::{Acceptor, Callers, ClientStream, Connector, ServerName, ServerStream
 const A_WHILE: Duration = Duration::from_secs(2);
 
 /// Both ends of a connection.
-async fn open(acceptor: &Acceptor, connector: &Connector) -> (ServerStream<DuplexStream>, ClientStream<DuplexStream>) {
+async fn open(
+    acceptor: &Acceptor,
+    connector: &Connector,
+) -> (ServerStream<DuplexStream>, ClientStream<DuplexStream>) {
     let (near, far) = duplex(64 * 1024);
     let name = ServerName::try_from("localhost").expect("a name");
     let (called, calling) = tokio::join!(acceptor.accept(far), connector.connect(name, near));
@@ -23,7 +26,11 @@ async fn open(acceptor: &Acceptor, connector: &Connector) -> (ServerStream<Duple
 }
 
 fn name_of_server(stream: &ClientStream<DuplexStream>) -> Option<String> {
-    stream.get_ref().1.peer_certificates().and_then(|chain| common_name(chain.first()?))
+    stream
+        .get_ref()
+        .1
+        .peer_certificates()
+        .and_then(|chain| common_name(chain.first()?))
 }
 
 /// The certificate can have expired since the last connection.
@@ -31,7 +38,10 @@ fn name_of_server(stream: &ClientStream<DuplexStream>) -> Option<String> {
 async fn a_caller_presents_its_certificate_for_each_connection() {
     let authority = Authority::new();
     authority.sign("anna", 1, Validity::Now);
-    for (callers, second) in [(Callers::Anyone, HandshakeKind::Resumed), (authority.certified(), HandshakeKind::Full)] {
+    for (callers, second) in [
+        (Callers::Anyone, HandshakeKind::Resumed),
+        (authority.certified(), HandshakeKind::Full),
+    ] {
         let acceptor = Acceptor::new(authority.server("anna", callers)).expect("files");
         let connector = Connector::new(authority.client(Some("anna"))).expect("files");
         for kind in [HandshakeKind::Full, second] {
@@ -78,10 +88,16 @@ async fn files_that_cannot_be_used_change_nothing_until_they_can() {
     // The certificate has come, and its key has not yet.
     fs::copy(authority.path("other.pem"), authority.path("first.pem")).expect("copied");
     tokio::time::advance(A_WHILE).await;
-    assert_eq!(name_of_server(&open(&acceptor, &connector).await.1).as_deref(), Some("first"));
+    assert_eq!(
+        name_of_server(&open(&acceptor, &connector).await.1).as_deref(),
+        Some("first")
+    );
     fs::copy(authority.path("other.key"), authority.path("first.key")).expect("copied");
     tokio::time::advance(A_WHILE).await;
-    assert_eq!(name_of_server(&open(&acceptor, &connector).await.1).as_deref(), Some("other"));
+    assert_eq!(
+        name_of_server(&open(&acceptor, &connector).await.1).as_deref(),
+        Some("other")
+    );
 }
 
 /// Both files have the same time if they are written within one tick of the clock.
@@ -96,7 +112,10 @@ async fn a_file_as_long_and_as_old_as_the_last_is_read_as_well() {
     };
     write("old");
     let path = file.clone();
-    let text = Reloading::new(vec![file.clone()], move || Ok(fs::read_to_string(&path).expect("there"))).expect("text");
+    let text = Reloading::new(vec![file.clone()], move || {
+        Ok(fs::read_to_string(&path).expect("there"))
+    })
+    .expect("text");
     write("new");
     tokio::time::advance(A_WHILE).await;
     assert_eq!(*text.current().await, "new");
@@ -107,23 +126,50 @@ fn the_file_to_blame_is_named() {
     let authority = Authority::new();
     authority.sign("a", 1, Validity::Now);
     authority.sign("b", 2, Validity::Now);
-    let (missing, empty, foreign) = (authority.path("missing"), authority.path("empty"), authority.path("b.key"));
+    let missing = authority.path("missing");
+    let empty = authority.path("empty");
+    let foreign = authority.path("b.key");
     fs::write(&empty, "nothing here").expect("written");
     let blamed = |server: crate::Server, path: &std::path::Path| {
-        let error = Acceptor::new(server).expect_err("it cannot be used").to_string();
+        let error = Acceptor::new(server)
+            .expect_err("it cannot be used")
+            .to_string();
         assert!(error.starts_with(&path.display().to_string()), "{error}");
     };
     for path in [&missing, &empty] {
-        blamed(crate::Server { cert: path.clone(), ..authority.server("a", Callers::Anyone) }, path);
-        blamed(crate::Server { key: path.clone(), ..authority.server("a", Callers::Anyone) }, path);
-        let callers = |trusted_ca: &std::path::PathBuf, crl: Option<&std::path::PathBuf>| Callers::Certified {
-            trusted_ca: trusted_ca.clone(),
-            crl: crl.cloned(),
-            allowed: Vec::new(),
-            names_user: true,
+        blamed(
+            crate::Server {
+                cert: path.clone(),
+                ..authority.server("a", Callers::Anyone)
+            },
+            path,
+        );
+        blamed(
+            crate::Server {
+                key: path.clone(),
+                ..authority.server("a", Callers::Anyone)
+            },
+            path,
+        );
+        let callers = |trusted_ca: &std::path::PathBuf, crl: Option<&std::path::PathBuf>| {
+            Callers::Certified {
+                trusted_ca: trusted_ca.clone(),
+                crl: crl.cloned(),
+                allowed: Vec::new(),
+                names_user: true,
+            }
         };
         blamed(authority.server("a", callers(path, None)), path);
-        blamed(authority.server("a", callers(&authority.path("ca.pem"), Some(path))), path);
+        blamed(
+            authority.server("a", callers(&authority.path("ca.pem"), Some(path))),
+            path,
+        );
     }
-    blamed(crate::Server { key: foreign.clone(), ..authority.server("a", Callers::Anyone) }, &foreign);
+    blamed(
+        crate::Server {
+            key: foreign.clone(),
+            ..authority.server("a", Callers::Anyone)
+        },
+        &foreign,
+    );
 }

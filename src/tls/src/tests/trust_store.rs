@@ -1,12 +1,13 @@
-//! Tests of chains, and of certificates with `CA:TRUE` or of X.509 v1: the same ones are trusted as in Go.
+//! Tests of chains, and of certificates with `CA:TRUE` or of X.509 v1: the same ones are trusted as
+//! in Go.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CustomExtension, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa,
-    KeyUsagePurpose,
+    BasicConstraints, CertificateParams, CustomExtension, DnType, DnValue, ExtendedKeyUsagePurpose,
+    IsCa, KeyUsagePurpose,
 };
 use tokio::io::duplex;
 use tokio_rustls::TlsConnector;
@@ -28,16 +29,31 @@ fn authority(params: &mut CertificateParams) {
 /// One file has all roles, as `openssl req -x509` makes it.
 #[tokio::test]
 async fn a_self_signed_certificate_serves_calls_and_is_the_authority() {
-    let (ours, stranger) = (Authority::new(), Authority::new());
+    let ours = Authority::new();
+    let stranger = Authority::new();
     let server = || ours.server("ca", ours.certified());
-    let name = connect(server(), ours.client(Some("ca")), "localhost").await.expect("the same certificate");
+    let name = connect(server(), ours.client(Some("ca")), "localhost")
+        .await
+        .expect("the same certificate");
     assert_eq!(name.as_deref(), Some("ca"));
-    assert_refused(connect(server(), ours.client(Some("ca")), "elsewhere").await, "NotValidForName");
+    assert_refused(
+        connect(server(), ours.client(Some("ca")), "elsewhere").await,
+        "NotValidForName",
+    );
     // Its issuer has the same name.
-    let trusting = |client: Client| Client { trust: Trust::Authorities(ours.path("ca.pem")), ..client };
-    assert_refused(connect(server(), trusting(stranger.client(Some("ca"))), "localhost").await, "AlertReceived");
+    let trusting = |client: Client| Client {
+        trust: Trust::Authorities(ours.path("ca.pem")),
+        ..client
+    };
+    assert_refused(
+        connect(server(), trusting(stranger.client(Some("ca"))), "localhost").await,
+        "AlertReceived",
+    );
     let other = stranger.server("ca", Callers::Anyone);
-    assert_refused(connect(other, ours.client(None), "localhost").await, "UnknownIssuer");
+    assert_refused(
+        connect(other, ours.client(None), "localhost").await,
+        "UnknownIssuer",
+    );
 }
 
 #[tokio::test]
@@ -58,13 +74,38 @@ async fn an_authority_that_another_one_signed_is_checked_like_any_certificate() 
         allowed: Vec::new(),
         names_user: true,
     };
-    connect(ours.server("serving", callers()), ours.client(Some("good")), "localhost").await.expect("both are right");
-    for (name, reason) in
-        [("expired", "Expired"), ("early", "AlertReceived"), ("revoked", "Revoked"), ("serving", "AlertReceived")]
-    {
-        assert_refused(connect(ours.server("good", callers()), ours.client(Some(name)), "localhost").await, reason);
+    connect(
+        ours.server("serving", callers()),
+        ours.client(Some("good")),
+        "localhost",
+    )
+    .await
+    .expect("both are right");
+    for (name, reason) in [
+        ("expired", "Expired"),
+        ("early", "AlertReceived"),
+        ("revoked", "Revoked"),
+        ("serving", "AlertReceived"),
+    ] {
+        assert_refused(
+            connect(
+                ours.server("good", callers()),
+                ours.client(Some(name)),
+                "localhost",
+            )
+            .await,
+            reason,
+        );
     }
-    assert_refused(connect(ours.server("expired", callers()), ours.client(None), "localhost").await, "Expired");
+    assert_refused(
+        connect(
+            ours.server("expired", callers()),
+            ours.client(None),
+            "localhost",
+        )
+        .await,
+        "Expired",
+    );
 }
 
 #[tokio::test]
@@ -78,28 +119,50 @@ async fn a_trusted_certificate_that_may_not_sign_is_valid_only_itself() {
         let pinned = Authority::with(change);
         pinned.sign("root", 1, Validity::Now);
         let server = |name| pinned.server(name, pinned.certified());
-        connect(server("ca"), pinned.client(Some("ca")), "localhost").await.expect("it is in the file");
-        assert_refused(connect(server("ca"), pinned.client(Some("root")), "localhost").await, "AlertReceived");
-        assert_refused(connect(server("root"), pinned.client(Some("ca")), "localhost").await, "InvalidCertificate");
+        connect(server("ca"), pinned.client(Some("ca")), "localhost")
+            .await
+            .expect("it is in the file");
+        assert_refused(
+            connect(server("ca"), pinned.client(Some("root")), "localhost").await,
+            "AlertReceived",
+        );
+        assert_refused(
+            connect(server("root"), pinned.client(Some("ca")), "localhost").await,
+            "InvalidCertificate",
+        );
     }
 }
 
 #[tokio::test]
 async fn a_trusted_certificate_does_not_hide_an_authority_with_the_same_name() {
-    let (pinned, ours) = (Authority::with(|params| params.is_ca = IsCa::ExplicitNoCa), Authority::new());
+    let pinned = Authority::with(|params| params.is_ca = IsCa::ExplicitNoCa);
+    let ours = Authority::new();
     ours.sign("anna", 1, Validity::Now);
     let both = [&pinned, &ours].map(|one| fs::read(one.path("ca.pem")).expect("a file"));
     fs::write(ours.path("ca.pem"), both.concat()).expect("written");
-    connect(ours.server("anna", ours.certified()), ours.client(Some("anna")), "localhost").await.expect("signed");
+    connect(
+        ours.server("anna", ours.certified()),
+        ours.client(Some("anna")),
+        "localhost",
+    )
+    .await
+    .expect("signed");
 }
 
 #[tokio::test]
 async fn an_authority_with_a_path_length_of_zero_permits_no_intermediate() {
     for length in [0, 1] {
-        let ours = Authority::with(|params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(length)));
+        let ours = Authority::with(|params| {
+            params.is_ca = IsCa::Ca(BasicConstraints::Constrained(length))
+        });
         ours.sign("server", 1, Validity::Now);
         ours.sign_by_intermediate("anna", 1, |_| {});
-        let outcome = connect(ours.server("server", ours.certified()), ours.client(Some("anna")), "localhost").await;
+        let outcome = connect(
+            ours.server("server", ours.certified()),
+            ours.client(Some("anna")),
+            "localhost",
+        )
+        .await;
         assert_eq!(outcome.is_ok(), length > 0, "{outcome:?}");
     }
 }
@@ -112,7 +175,8 @@ async fn each_issuer_of_a_chain_must_be_valid_for_signing_callers() {
         |params| params.key_usages = vec![KeyUsagePurpose::DigitalSignature],
         |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth],
         |params| {
-            params.custom_extensions = vec![CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5, 0])];
+            params.custom_extensions =
+                vec![CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5, 0])];
             params.custom_extensions[0].set_criticality(true);
         },
     ];
@@ -123,9 +187,17 @@ async fn each_issuer_of_a_chain_must_be_valid_for_signing_callers() {
         flawed.sign("anna", 1, Validity::Now);
         ours.sign_by_intermediate("anna", 1, change);
         for issuer in [&flawed, &ours] {
-            let client = Client { trust: Trust::AnyServer, ..issuer.client(Some("anna")) };
+            let client = Client {
+                trust: Trust::AnyServer,
+                ..issuer.client(Some("anna"))
+            };
             assert_refused(
-                connect(ours.server("server", issuer.certified()), client, "localhost").await,
+                connect(
+                    ours.server("server", issuer.certified()),
+                    client,
+                    "localhost",
+                )
+                .await,
                 "AlertReceived",
             );
         }
@@ -136,13 +208,22 @@ async fn each_issuer_of_a_chain_must_be_valid_for_signing_callers() {
 async fn the_refusal_names_the_authority_and_its_defect() {
     let expired = Authority::with(|params| params.not_after = rcgen::date_time_ymd(2001, 1, 1));
     expired.sign("server", 1, Validity::Now);
-    let outcome = connect(expired.server("server", Callers::Anyone), expired.client(None), "localhost").await;
-    assert_refused(outcome, "the authority CN=ca may not sign this chain: Expired");
+    let outcome = connect(
+        expired.server("server", Callers::Anyone),
+        expired.client(None),
+        "localhost",
+    )
+    .await;
+    assert_refused(
+        outcome,
+        "the authority CN=ca may not sign this chain: Expired",
+    );
 }
 
 #[tokio::test]
 async fn two_authorities_with_one_name_can_each_have_a_revocation_list() {
-    let (old, new) = (Authority::new(), Authority::new());
+    let old = Authority::new();
+    let new = Authority::new();
     for (authority, serial) in [(&old, 10), (&new, 20)] {
         authority.sign("good", serial, Validity::Now);
         authority.sign("revoked", serial + 1, Validity::Now);
@@ -152,11 +233,26 @@ async fn two_authorities_with_one_name_can_each_have_a_revocation_list() {
         let both = [&old, &new].map(|one| fs::read(one.path(file)).expect("a file"));
         fs::write(old.path(file), both.concat()).expect("written");
     }
-    let (trusted_ca, crl) = (old.path("ca.pem"), Some(old.path("crl.pem")));
-    let callers = Callers::Certified { trusted_ca, crl, allowed: Vec::new(), names_user: true };
+    let trusted_ca = old.path("ca.pem");
+    let crl = Some(old.path("crl.pem"));
+    let callers = Callers::Certified {
+        trusted_ca,
+        crl,
+        allowed: Vec::new(),
+        names_user: true,
+    };
     for authority in [&old, &new] {
-        let client = |name| Client { trust: Trust::AnyServer, ..authority.client(Some(name)) };
-        let call = |name| connect(old.server("good", callers.clone()), client(name), "localhost");
+        let client = |name| Client {
+            trust: Trust::AnyServer,
+            ..authority.client(Some(name))
+        };
+        let call = |name| {
+            connect(
+                old.server("good", callers.clone()),
+                client(name),
+                "localhost",
+            )
+        };
         call("good").await.expect("not revoked");
         assert_refused(call("revoked").await, "CertificateRevoked");
     }
@@ -165,14 +261,25 @@ async fn two_authorities_with_one_name_can_each_have_a_revocation_list() {
 #[tokio::test]
 async fn a_list_can_encode_its_issuer_differently() {
     let name = DnValue::PrintableString("CA".try_into().expect("printable"));
-    let (ours, lister) =
-        (Authority::new(), Authority::with(|params| params.distinguished_name.push(DnType::CommonName, name)));
+    let ours = Authority::new();
+    let lister = Authority::with(|params| params.distinguished_name.push(DnType::CommonName, name));
     ours.sign("anna", 1, Validity::Now);
     lister.revoke(&[1]);
-    let (trusted_ca, crl) = (ours.path("ca.pem"), Some(lister.path("crl.pem")));
-    let callers = Callers::Certified { trusted_ca, crl, allowed: Vec::new(), names_user: true };
+    let trusted_ca = ours.path("ca.pem");
+    let crl = Some(lister.path("crl.pem"));
+    let callers = Callers::Certified {
+        trusted_ca,
+        crl,
+        allowed: Vec::new(),
+        names_user: true,
+    };
     assert_refused(
-        connect(ours.server("anna", callers), ours.client(Some("anna")), "localhost").await,
+        connect(
+            ours.server("anna", callers),
+            ours.client(Some("anna")),
+            "localhost",
+        )
+        .await,
         "CertificateRevoked",
     );
 }
@@ -194,25 +301,48 @@ async fn each_revocation_list_of_an_authority_counts() {
         allowed: Vec::new(),
         names_user: true,
     };
-    let call = |name| connect(ours.server("good", callers.clone()), ours.client(Some(name)), "localhost");
+    let call = |name| {
+        connect(
+            ours.server("good", callers.clone()),
+            ours.client(Some(name)),
+            "localhost",
+        )
+    };
     call("good").await.expect("not revoked");
     for name in ["first", "second"] {
         assert_refused(call(name).await, "CertificateRevoked");
     }
     for serial in [2_u64, 4] {
-        ours.sign_by_intermediate("anna", 1, |params| params.serial_number = Some(serial.into()));
-        assert_eq!(call("anna").await.is_ok(), serial == 4, "an intermediate with the number {serial}");
+        ours.sign_by_intermediate("anna", 1, |params| {
+            params.serial_number = Some(serial.into())
+        });
+        assert_eq!(
+            call("anna").await.is_ok(),
+            serial == 4,
+            "an intermediate with the number {serial}"
+        );
     }
 }
 
-/// Performs the handshake of a caller with a certificate of X.509 v1. The caller speaks only one `version` of TLS.
-async fn call_as_v1(callers: Callers, version: &'static SupportedProtocolVersion) -> io::Result<Option<String>> {
+/// Performs the handshake of a caller with a certificate of X.509 v1. The caller speaks only one
+/// `version` of TLS.
+async fn call_as_v1(
+    callers: Callers,
+    version: &'static SupportedProtocolVersion,
+) -> io::Result<Option<String>> {
     let ours = Authority::new();
     let folder = Path::new("tests/v1");
     let provider = Arc::new(ring::default_provider());
-    let key = provider.key_provider.load_private_key(private_key(&folder.join("anna.key")).expect("a key"));
-    let identity = CertifiedKey::new(certificates(&folder.join("anna.pem")).expect("a file"), key.expect("a key"));
-    let client = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[version]).expect("a version");
+    let key = provider
+        .key_provider
+        .load_private_key(private_key(&folder.join("anna.key")).expect("a key"));
+    let identity = CertifiedKey::new(
+        certificates(&folder.join("anna.pem")).expect("a file"),
+        key.expect("a key"),
+    );
+    let client = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[version])
+        .expect("a version");
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates(&ours.path("ca.pem")).expect("an authority"));
     let client = client.with_root_certificates(roots);
@@ -221,18 +351,34 @@ async fn call_as_v1(callers: Callers, version: &'static SupportedProtocolVersion
     let acceptor = Acceptor::new(ours.server("server", callers)).expect("files");
     let (near, far) = duplex(64 * 1024);
     let name = ServerName::try_from("localhost").expect("a name");
-    let (called, _) = tokio::join!(acceptor.accept(far), TlsConnector::from(Arc::new(client)).connect(name, near));
-    Ok(called?.get_ref().1.peer_certificates().and_then(|chain| common_name(chain.first()?)))
+    let (called, _) = tokio::join!(
+        acceptor.accept(far),
+        TlsConnector::from(Arc::new(client)).connect(name, near)
+    );
+    Ok(called?
+        .get_ref()
+        .1
+        .peer_certificates()
+        .and_then(|chain| common_name(chain.first()?)))
 }
 
 #[tokio::test]
 async fn callers_may_show_a_certificate_of_x509_v1() {
-    let callers = |trusted_ca| Callers::Certified { trusted_ca, crl: None, allowed: Vec::new(), names_user: true };
+    let callers = |trusted_ca| Callers::Certified {
+        trusted_ca,
+        crl: None,
+        allowed: Vec::new(),
+        names_user: true,
+    };
     let stranger = Authority::new();
     for version in [&TLS12, &TLS13] {
-        let name = call_as_v1(callers("tests/v1/ca.pem".into()), version).await.expect("its authority is trusted");
+        let name = call_as_v1(callers("tests/v1/ca.pem".into()), version)
+            .await
+            .expect("its authority is trusted");
         assert_eq!(name.as_deref(), Some("anna"), "{version:?}");
-        let refused = call_as_v1(callers(stranger.path("ca.pem")), version).await.expect_err("another authority");
+        let refused = call_as_v1(callers(stranger.path("ca.pem")), version)
+            .await
+            .expect_err("another authority");
         assert!(refused.to_string().contains("UnknownIssuer"), "{refused}");
     }
 }
@@ -241,10 +387,22 @@ async fn callers_may_show_a_certificate_of_x509_v1() {
 async fn our_client_shows_a_certificate_of_x509_v1_if_the_key_belongs_to_it() {
     let ours = Authority::new();
     ours.sign("server", 1, Validity::Now);
-    let callers =
-        Callers::Certified { trusted_ca: "tests/v1/ca.pem".into(), crl: None, allowed: Vec::new(), names_user: true };
-    let client = |key| Client { identity: Some(("tests/v1/anna.pem".into(), key)), ..ours.client(None) };
-    let name = connect(ours.server("server", callers), client("tests/v1/anna.key".into()), "localhost").await;
+    let callers = Callers::Certified {
+        trusted_ca: "tests/v1/ca.pem".into(),
+        crl: None,
+        allowed: Vec::new(),
+        names_user: true,
+    };
+    let client = |key| Client {
+        identity: Some(("tests/v1/anna.pem".into(), key)),
+        ..ours.client(None)
+    };
+    let name = connect(
+        ours.server("server", callers),
+        client("tests/v1/anna.key".into()),
+        "localhost",
+    )
+    .await;
     assert_eq!(name.expect("a handshake").as_deref(), Some("anna"));
     let refused = crate::Connector::new(client(ours.path("server.key"))).expect_err("another key");
     assert!(refused.to_string().contains("does not belong"), "{refused}");

@@ -65,7 +65,9 @@ pub(crate) async fn connect(url: &PeerUrl) -> io::Result<Stream> {
 ///
 /// Those of the operating system. `AddrInUse` means that a process still serves the socket.
 pub fn bind_unix(path: &Path) -> io::Result<UnixListener> {
-    let is_socket = path.symlink_metadata().is_ok_and(|found| found.file_type().is_socket());
+    let is_socket = path
+        .symlink_metadata()
+        .is_ok_and(|found| found.file_type().is_socket());
     if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
         std::fs::remove_file(path)?;
     }

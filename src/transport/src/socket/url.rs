@@ -8,7 +8,8 @@ use http::uri::Scheme;
 /// Address at which a member listens for the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerUrl {
-    /// Name or IP address, which the member's certificate must contain. An IPv6 address has no brackets here.
+    /// Name or IP address, which the member's certificate must contain. An IPv6 address has no
+    /// brackets here.
     pub(crate) host: String,
     pub(crate) target: Target,
     /// First part of the URI in each HTTP/2 request to the member.
@@ -24,8 +25,9 @@ pub(crate) enum Target {
     Path(PathBuf),
 }
 
-/// Returns the path in a URL such as `unix:///run/etcd.sock`, and whether the socket has TLS. As in etcd, the path is all that follows `unix://`. If
-/// it does not begin with a slash, it is relative to the working directory.
+/// Returns the path in a URL such as `unix:///run/etcd.sock`, and whether the socket has TLS. As in
+/// etcd, the path is all that follows `unix://`. If it does not begin with a slash, it is relative
+/// to the working directory.
 #[must_use]
 pub fn unix_path(url: &str) -> Option<(&str, bool)> {
     let secured = url.strip_prefix("unixs://").map(|path| (path, true));
@@ -44,19 +46,37 @@ impl PeerUrl {
             let scheme = if is_tls { Scheme::HTTPS } else { Scheme::HTTP };
             let of_host = Self::parse(&format!("{scheme}://{path}"))
                 .or_else(|_| Self::parse(&format!("{scheme}://localhost:0")))?;
-            return Ok(Self { target: Target::Path(path.into()), ..of_host });
+            return Ok(Self {
+                target: Target::Path(path.into()),
+                ..of_host
+            });
         }
-        let uri: Uri = text.parse().map_err(|error| format!("not a URL: {error}"))?;
-        if uri.scheme().is_none_or(|scheme| *scheme != Scheme::HTTP && *scheme != Scheme::HTTPS) {
+        let uri: Uri = text
+            .parse()
+            .map_err(|error| format!("not a URL: {error}"))?;
+        if uri
+            .scheme()
+            .is_none_or(|scheme| *scheme != Scheme::HTTP && *scheme != Scheme::HTTPS)
+        {
             return Err("not an http:// or https:// URL".to_owned());
         }
         if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
             return Err("a peer URL has no path".to_owned());
         }
-        let host = uri.host().filter(|host| !host.is_empty()).ok_or("no host")?;
-        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+        let host = uri
+            .host()
+            .filter(|host| !host.is_empty())
+            .ok_or("no host")?;
+        let host = host
+            .trim_start_matches('[')
+            .trim_end_matches(']')
+            .to_owned();
         let port = uri.port_u16().ok_or("no port")?;
-        Ok(Self { host, target: Target::Port(port), origin: uri })
+        Ok(Self {
+            host,
+            target: Target::Port(port),
+            origin: uri,
+        })
     }
 
     pub(crate) fn is_tls(&self) -> bool {
@@ -76,18 +96,25 @@ mod tests {
             ("https://[::1]:0", "::1", 0),
         ] {
             let url = PeerUrl::parse(text).expect(text);
-            assert_eq!((url.host.as_str(), &url.target), (host, &Target::Port(port)));
+            assert_eq!(
+                (url.host.as_str(), &url.target),
+                (host, &Target::Port(port))
+            );
             assert_eq!(url.is_tls(), text.starts_with("https"));
         }
     }
 
     #[test]
     fn a_unix_socket_has_the_host_in_its_path_or_localhost() {
-        for (text, host, path) in
-            [("unixs://127.0.0.1:2380", "127.0.0.1", "127.0.0.1:2380"), ("unix:///run/q", "localhost", "/run/q")]
-        {
+        for (text, host, path) in [
+            ("unixs://127.0.0.1:2380", "127.0.0.1", "127.0.0.1:2380"),
+            ("unix:///run/q", "localhost", "/run/q"),
+        ] {
             let url = PeerUrl::parse(text).expect(text);
-            assert_eq!((url.host.as_str(), &url.target), (host, &Target::Path(path.into())));
+            assert_eq!(
+                (url.host.as_str(), &url.target),
+                (host, &Target::Path(path.into()))
+            );
             assert_eq!(url.is_tls(), text.starts_with("unixs"));
         }
     }

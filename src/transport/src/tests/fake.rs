@@ -12,8 +12,9 @@ use tokio::sync::watch;
 use crate::{Absent, Answer, CallError, Header, Peer, PeerCall, PeerReply, Requests, Responses};
 
 type OnAppend = dyn Fn(Requests<AppendRequest>) -> Responses<AppendResponse> + Send + Sync;
-type OnSnapshot =
-    dyn Fn(Requests<SnapshotChunk>) -> BoxFuture<'static, Result<SnapshotResponse, CallError>> + Send + Sync;
+type OnSnapshot = dyn Fn(Requests<SnapshotChunk>) -> BoxFuture<'static, Result<SnapshotResponse, CallError>>
+    + Send
+    + Sync;
 
 /// A fake member.
 pub(super) struct Fake {
@@ -35,8 +36,14 @@ impl Default for Fake {
             failure: None,
             is_stuck: false,
             released: None,
-            on_append: Box::new(|requests| requests.map(|request| Ok(appended(last_index(&request)))).boxed()),
-            on_snapshot: Box::new(|chunks| chunks.count().map(|count| Ok(taken(count as u64))).boxed()),
+            on_append: Box::new(|requests| {
+                requests
+                    .map(|request| Ok(appended(last_index(&request))))
+                    .boxed()
+            }),
+            on_snapshot: Box::new(|chunks| {
+                chunks.count().map(|count| Ok(taken(count as u64))).boxed()
+            }),
             calls: Mutex::default(),
         }
     }
@@ -44,10 +51,18 @@ impl Default for Fake {
 
 impl Fake {
     pub(super) fn failing(error: CallError) -> Arc<Self> {
-        Arc::new(Self { failure: Some(error), ..Self::default() })
+        Arc::new(Self {
+            failure: Some(error),
+            ..Self::default()
+        })
     }
 
-    fn answer<T: Send + 'static>(&self, name: &'static str, timeout: Duration, response: T) -> Answer<T> {
+    fn answer<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        timeout: Duration,
+        response: T,
+    ) -> Answer<T> {
         self.calls.lock().push((name, timeout));
         if self.is_stuck {
             return future::pending().boxed();
@@ -56,7 +71,10 @@ impl Fake {
         let released = self.released.clone();
         async move {
             if let Some(mut released) = released {
-                released.wait_for(|is_released| *is_released).await.expect("the test goes on");
+                released
+                    .wait_for(|is_released| *is_released)
+                    .await
+                    .expect("the test goes on");
             }
             answer
         }
@@ -65,36 +83,70 @@ impl Fake {
 }
 
 pub(super) fn header() -> Header {
-    Header { cluster_id: 7, from: 1, to: 2, version: 1 }
+    Header {
+        cluster_id: 7,
+        from: 1,
+        to: 2,
+        version: 1,
+    }
 }
 
 pub(super) fn vote(term: u64) -> Vote {
-    Vote { term, node_id: 1, committed: true }
+    Vote {
+        term,
+        node_id: 1,
+        committed: true,
+    }
 }
 
 /// A request with one entry at `index`.
 pub(super) fn entry(index: u64, payload: impl Into<bytes::Bytes>) -> AppendRequest {
-    let entry =
-        Entry { log_id: Some(LogId { term: 1, index }), kind: EntryKind::Command.into(), payload: payload.into() };
-    AppendRequest { header: Some(header()), vote: Some(vote(1)), entries: vec![entry], ..AppendRequest::default() }
+    let entry = Entry {
+        log_id: Some(LogId { term: 1, index }),
+        kind: EntryKind::Command.into(),
+        payload: payload.into(),
+    };
+    AppendRequest {
+        header: Some(header()),
+        vote: Some(vote(1)),
+        entries: vec![entry],
+        ..AppendRequest::default()
+    }
 }
 
 pub(super) fn appended(index: u64) -> AppendResponse {
     let last_log_id = Some(LogId { term: 1, index });
-    AppendResponse { outcome: Some(append_response::Outcome::Appended(Appended { last_log_id })) }
+    AppendResponse {
+        outcome: Some(append_response::Outcome::Appended(Appended { last_log_id })),
+    }
 }
 
 pub(super) fn taken(count: u64) -> SnapshotResponse {
-    SnapshotResponse { vote: Some(vote(count)) }
+    SnapshotResponse {
+        vote: Some(vote(count)),
+    }
 }
 
 fn last_index(request: &AppendRequest) -> u64 {
-    request.entries.last().and_then(|entry| entry.log_id).map_or(0, |log_id| log_id.index)
+    request
+        .entries
+        .last()
+        .and_then(|entry| entry.log_id)
+        .map_or(0, |log_id| log_id.index)
 }
 
 impl Peer for Fake {
-    fn append(&self, requests: Requests<AppendRequest>, _: Duration) -> Answer<Responses<AppendResponse>> {
-        future::ready(self.failure.clone().map_or_else(|| Ok((self.on_append)(requests)), Err)).boxed()
+    fn append(
+        &self,
+        requests: Requests<AppendRequest>,
+        _: Duration,
+    ) -> Answer<Responses<AppendResponse>> {
+        future::ready(
+            self.failure
+                .clone()
+                .map_or_else(|| Ok((self.on_append)(requests)), Err),
+        )
+        .boxed()
     }
 
     fn call(&self, call: PeerCall, timeout: Duration) -> Answer<PeerReply> {
@@ -109,8 +161,12 @@ impl Peer for Fake {
             PeerCall::Vote(request) => PeerReply::Vote(voted(request, true)),
             PeerCall::PreVote(request) => PeerReply::PreVote(voted(request, false)),
             PeerCall::TransferLeader(request) => {
-                let outcome = transfer_leader_response::Outcome::LogBehind(LogBehind { flushed: request.last_log_id });
-                PeerReply::TransferLeader(TransferLeaderResponse { outcome: Some(outcome) })
+                let outcome = transfer_leader_response::Outcome::LogBehind(LogBehind {
+                    flushed: request.last_log_id,
+                });
+                PeerReply::TransferLeader(TransferLeaderResponse {
+                    outcome: Some(outcome),
+                })
             }
             PeerCall::ReadIndex(request) => {
                 let outcome = request.vote.map(read_index_response::Outcome::Vote);
@@ -118,38 +174,67 @@ impl Peer for Fake {
             }
             PeerCall::Propose(request) => {
                 let applied = |command: &bytes::Bytes| ProposeOutcome {
-                    outcome: Some(propose_outcome::Outcome::Applied(LogId { term: 1, index: command.len() as u64 })),
+                    outcome: Some(propose_outcome::Outcome::Applied(LogId {
+                        term: 1,
+                        index: command.len() as u64,
+                    })),
                 };
-                PeerReply::Propose(ProposeResponse { outcomes: request.commands.iter().map(applied).collect() })
+                PeerReply::Propose(ProposeResponse {
+                    outcomes: request.commands.iter().map(applied).collect(),
+                })
             }
             PeerCall::RenewLeases(request) => {
-                let outcome = renew_leases_response::Outcome::Renewed(RenewedLeases { ttls: request.ids });
-                PeerReply::RenewLeases(RenewLeasesResponse { outcome: Some(outcome) })
+                let outcome =
+                    renew_leases_response::Outcome::Renewed(RenewedLeases { ttls: request.ids });
+                PeerReply::RenewLeases(RenewLeasesResponse {
+                    outcome: Some(outcome),
+                })
             }
             PeerCall::LeaseLife(request) => {
-                let lives = request.ids.into_iter().map(|granted_ttl| LeaseLife { granted_ttl, remaining: 1 });
-                let outcome = lease_life_response::Outcome::Lives(LeaseLives { lives: lives.collect() });
-                PeerReply::LeaseLife(LeaseLifeResponse { outcome: Some(outcome) })
+                let lives = request.ids.into_iter().map(|granted_ttl| LeaseLife {
+                    granted_ttl,
+                    remaining: 1,
+                });
+                let outcome = lease_life_response::Outcome::Lives(LeaseLives {
+                    lives: lives.collect(),
+                });
+                PeerReply::LeaseLife(LeaseLifeResponse {
+                    outcome: Some(outcome),
+                })
             }
             PeerCall::ChangeMembers(request) => {
                 let members = match request.change {
                     Some(change_members_request::Change::Add(member)) => vec![member],
                     _ => Vec::new(),
                 };
-                let outcome = change_members_response::Outcome::Members(quoratepb::Members { members });
-                PeerReply::ChangeMembers(ChangeMembersResponse { outcome: Some(outcome) })
+                let outcome =
+                    change_members_response::Outcome::Members(quoratepb::Members { members });
+                PeerReply::ChangeMembers(ChangeMembersResponse {
+                    outcome: Some(outcome),
+                })
             }
             PeerCall::Report(request) => {
                 let traffic = vec![TrafficStep::default(); request.with_traffic.into()];
-                PeerReply::Report(ReportResponse { applied: 5, traffic, ..ReportResponse::default() })
+                PeerReply::Report(ReportResponse {
+                    applied: 5,
+                    traffic,
+                    ..ReportResponse::default()
+                })
             }
-            PeerCall::HashKeys(_) | PeerCall::SnapshotProgress(_) => return Absent.call(call, timeout),
+            PeerCall::HashKeys(_) | PeerCall::SnapshotProgress(_) => {
+                return Absent.call(call, timeout);
+            }
         };
         self.answer(name, timeout, reply)
     }
 
     fn probe(&self, timeout: Duration) -> Answer<ProbeResponse> {
-        let response = ProbeResponse { cluster_id: 7, member_id: 2, version: 1, ..Default::default() };
+        let response = ProbeResponse {
+            cluster_id: 7,
+            member_id: 2,
+            version: 1,
+            ..Default::default()
+        };
         self.answer("probe", timeout, response)
     }
 
@@ -157,11 +242,22 @@ impl Peer for Fake {
         if let Some(error) = &self.failure {
             return future::ready(Err(error.clone())).boxed();
         }
-        let head = SnapshotHead { header: request.header, ..SnapshotHead::default() };
+        let head = SnapshotHead {
+            header: request.header,
+            ..SnapshotHead::default()
+        };
         let pieces = stream::iter(["one", "two"].map(|piece| Ok(piece.into())));
         let frames = crate::snapshot_frames(head, pieces, None).map(Ok);
-        let rest = if self.is_stuck { stream::pending().boxed() } else { stream::empty().boxed() };
-        future::ready(Ok(frames.take(if self.is_stuck { 2 } else { usize::MAX }).chain(rest).boxed())).boxed()
+        let rest = if self.is_stuck {
+            stream::pending().boxed()
+        } else {
+            stream::empty().boxed()
+        };
+        future::ready(Ok(frames
+            .take(if self.is_stuck { 2 } else { usize::MAX })
+            .chain(rest)
+            .boxed()))
+        .boxed()
     }
 
     fn snapshot(&self, chunks: Requests<SnapshotChunk>, _: Duration) -> Answer<SnapshotResponse> {

@@ -16,14 +16,19 @@ async fn garbage_closes_its_connection_and_no_other() {
     let address = served.url.trim_start_matches("http://").to_owned();
     let peer = served.dial();
     let frames_of_nonsense = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &[0xff; 64]].concat();
-    for garbage in
-        [&b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n"[..], b"\x16\x03\x01\x02\x00", &[0; 4096], &frames_of_nonsense]
-    {
+    for garbage in [
+        &b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n"[..],
+        b"\x16\x03\x01\x02\x00",
+        &[0; 4096],
+        &frames_of_nonsense,
+    ] {
         let mut stream = TcpStream::connect(&address).await.expect("a connection");
         stream.write_all(garbage).await.expect("written");
         let mut answer = Vec::new();
         // The connection ends with or without a reset.
-        let _ = timeout(LONG, stream.read_to_end(&mut answer)).await.expect("the listener closes the connection");
+        let _ = timeout(LONG, stream.read_to_end(&mut answer))
+            .await
+            .expect("the listener closes the connection");
         peer.probe(LONG).await.expect("members are served");
     }
 }
@@ -32,22 +37,35 @@ async fn garbage_closes_its_connection_and_no_other() {
 async fn silent_connections_delay_neither_members_nor_the_end() {
     let served = Served::start(Arc::default()).await;
     let address = served.url.trim_start_matches("http://").to_owned();
-    let (earlier, mut silent) = (served.dial(), Vec::new());
+    let earlier = served.dial();
+    let mut silent = Vec::new();
     earlier.probe(LONG).await.expect("members are served");
     for _ in 0..crate::accept::connections_max() + 10 {
         silent.push(TcpStream::connect(&address).await.expect("a connection"));
     }
-    served.dial().probe(LONG).await.expect("a member replaces a silent connection");
+    served
+        .dial()
+        .probe(LONG)
+        .await
+        .expect("a member replaces a silent connection");
     earlier.probe(LONG).await.expect("members are served");
-    timeout(LONG, served.stop()).await.expect("stopping is bounded");
+    timeout(LONG, served.stop())
+        .await
+        .expect("stopping is bounded");
 }
 
 #[tokio::test]
 async fn an_address_that_cannot_be_bound_is_named() {
-    let first = Listener::bind(&["http://127.0.0.1:0".to_owned()], None).await.expect("a free port");
+    let first = Listener::bind(&["http://127.0.0.1:0".to_owned()], None)
+        .await
+        .expect("a free port");
     let taken = format!("http://{}", first.addresses()[0]);
-    let error = Listener::bind(std::slice::from_ref(&taken), None).await.expect_err("taken");
+    let error = Listener::bind(std::slice::from_ref(&taken), None)
+        .await
+        .expect_err("taken");
     assert!(error.to_string().contains(&taken), "{error}");
-    let error = Listener::bind(&["127.0.0.1:1".to_owned()], None).await.expect_err("no URL");
+    let error = Listener::bind(&["127.0.0.1:1".to_owned()], None)
+        .await
+        .expect_err("no URL");
     assert!(matches!(error, SetupError::Url { .. }), "{error}");
 }

@@ -25,7 +25,8 @@ async fn reached(peer: &Arc<dyn Peer>) -> Duration {
 #[tokio::test]
 async fn a_dead_member_costs_no_time_and_is_reached_when_it_is_back() {
     let served = Served::start(Arc::default()).await;
-    let (peer, url) = (served.dial(), served.url.clone());
+    let peer = served.dial();
+    let url = served.url.clone();
     peer.probe(LONG).await.expect("it serves");
     served.stop().await;
     let begun = Instant::now();
@@ -33,7 +34,11 @@ async fn a_dead_member_costs_no_time_and_is_reached_when_it_is_back() {
         let error = peer.probe(LONG).await.expect_err("it is gone");
         assert!(matches!(error, CallError::Unreachable(_)), "{error:?}");
     }
-    assert!(begun.elapsed() < Duration::from_secs(10), "calls waited: {:?}", begun.elapsed());
+    assert!(
+        begun.elapsed() < Duration::from_secs(10),
+        "calls waited: {:?}",
+        begun.elapsed()
+    );
     let _served = Served::start_at(&url, Arc::default()).await;
     let took = reached(&peer).await;
     assert!(took < Duration::from_secs(8), "{took:?}");
@@ -41,14 +46,20 @@ async fn a_dead_member_costs_no_time_and_is_reached_when_it_is_back() {
 
 #[tokio::test]
 async fn calls_given_up_while_a_member_starts_do_not_cost_the_connection() {
-    let listener = Listener::bind(&["http://127.0.0.1:0".to_owned()], None).await.expect("a free port");
+    let listener = Listener::bind(&["http://127.0.0.1:0".to_owned()], None)
+        .await
+        .expect("a free port");
     let peer = Network::default().dial(&[format!("http://{}", listener.addresses()[0])]);
     for _ in 0..100 {
-        peer.probe(Duration::from_millis(1)).await.expect_err("no member serves yet");
+        peer.probe(Duration::from_millis(1))
+            .await
+            .expect_err("no member serves yet");
     }
     let served = async {
         tokio::task::yield_now().await;
-        listener.serve(always(Arc::<Fake>::default()), future::pending()).await;
+        listener
+            .serve(always(Arc::<Fake>::default()), future::pending())
+            .await;
     };
     tokio::select! {
         biased;
@@ -60,8 +71,11 @@ async fn calls_given_up_while_a_member_starts_do_not_cost_the_connection() {
 #[tokio::test]
 async fn replication_finds_a_member_that_is_back() {
     let served = Served::start(Arc::default()).await;
-    let (peer, url) = (served.dial(), served.url.clone());
-    let requests = stream::iter([entry(1, "x")]).chain(stream::pending()).boxed();
+    let peer = served.dial();
+    let url = served.url.clone();
+    let requests = stream::iter([entry(1, "x")])
+        .chain(stream::pending())
+        .boxed();
     let mut responses = peer.append(requests, LONG).await.expect("a stream");
     assert_eq!(responses.next().await, Some(Ok(appended(1))));
     served.stop().await;
@@ -70,7 +84,10 @@ async fn replication_finds_a_member_that_is_back() {
     let _served = Served::start_at(&url, Arc::default()).await;
     let begun = Instant::now();
     let mut responses = loop {
-        match peer.append(stream::iter([entry(2, "x")]).boxed(), LONG).await {
+        match peer
+            .append(stream::iter([entry(2, "x")]).boxed(), LONG)
+            .await
+        {
             Ok(responses) => break responses,
             Err(error) => assert!(begun.elapsed() < LONG, "{error:?}"),
         }
@@ -83,7 +100,9 @@ async fn replication_finds_a_member_that_is_back() {
 async fn urls_are_tried_in_turn() {
     // Bound, so that no other process gets the port, and not listening.
     let silent = TcpSocket::new_v4().expect("a socket");
-    silent.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+    silent
+        .bind(([127, 0, 0, 1], 0).into())
+        .expect("a free port");
     let dead = format!("http://{}", silent.local_addr().expect("an address"));
     let served = Served::start(Arc::default()).await;
     let peer = Network::default().dial(&[dead, "nonsense".to_owned(), served.url.clone()]);
@@ -92,17 +111,31 @@ async fn urls_are_tried_in_turn() {
 
 #[tokio::test]
 async fn the_error_gives_the_reason_for_each_url() {
-    let error = Network::default().dial(&["nonsense".to_owned(), "ftp://a:1".to_owned()]).probe(LONG).await;
-    let Err(CallError::Unreachable(reason)) = error else { panic!("{error:?}") };
-    assert!(reason.contains("nonsense: ") && reason.contains("; ftp://a:1: not an http"), "{reason}");
+    let error = Network::default()
+        .dial(&["nonsense".to_owned(), "ftp://a:1".to_owned()])
+        .probe(LONG)
+        .await;
+    let Err(CallError::Unreachable(reason)) = error else {
+        panic!("{error:?}")
+    };
+    assert!(
+        reason.contains("nonsense: ") && reason.contains("; ftp://a:1: not an http"),
+        "{reason}"
+    );
     let error = Network::default().dial(&[]).probe(LONG).await;
-    assert_eq!(error, Err(CallError::Unreachable("it has no URL".to_owned())));
+    assert_eq!(
+        error,
+        Err(CallError::Unreachable("it has no URL".to_owned()))
+    );
 }
 
 #[tokio::test]
 async fn a_server_that_closes_connections_at_once_is_not_flooded() {
     let socket = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let peer = Network::default().dial(&[format!("http://{}", socket.local_addr().expect("an address"))]);
+    let peer = Network::default().dial(&[format!(
+        "http://{}",
+        socket.local_addr().expect("an address")
+    )]);
     let accepting = tokio::spawn(async move {
         let mut accepted = 0_u32;
         while let Ok((stream, _)) = socket.accept().await {
@@ -116,23 +149,38 @@ async fn a_server_that_closes_connections_at_once_is_not_flooded() {
     let begun = Instant::now();
     let mut calls = 0_u32;
     while !accepting.is_finished() {
-        peer.probe(LONG).await.expect_err("the server closes the connection");
+        peer.probe(LONG)
+            .await
+            .expect_err("the server closes the connection");
         calls += 1;
         assert!(begun.elapsed() < LONG, "{calls} calls");
         tokio::task::yield_now().await;
     }
-    assert!(begun.elapsed() >= Duration::from_millis(200), "three connections, two pauses: {:?}", begun.elapsed());
+    assert!(
+        begun.elapsed() >= Duration::from_millis(200),
+        "three connections, two pauses: {:?}",
+        begun.elapsed()
+    );
     assert!(calls > 3, "calls in between failed at once");
 }
 
 #[tokio::test]
 async fn a_stopping_member_cuts_off_calls_without_end() {
-    let served = Served::start(Arc::new(Fake { is_stuck: true, ..Fake::default() })).await;
+    let served = Served::start(Arc::new(Fake {
+        is_stuck: true,
+        ..Fake::default()
+    }))
+    .await;
     let peer = served.dial();
     let call = tokio::spawn(peer.probe(LONG));
     // The connection is there and the call is on its way when a second one has timed out.
-    assert_eq!(peer.probe(Duration::from_secs(1)).await, Err(CallError::Timeout));
-    timeout(Duration::from_secs(5), served.stop()).await.expect("stopping is bounded");
+    assert_eq!(
+        peer.probe(Duration::from_secs(1)).await,
+        Err(CallError::Timeout)
+    );
+    timeout(Duration::from_secs(5), served.stop())
+        .await
+        .expect("stopping is bounded");
     let error = call.await.expect("no panic").expect_err("it was cut off");
     assert!(matches!(error, CallError::Interrupted(_)), "{error:?}");
 }
@@ -140,7 +188,10 @@ async fn a_stopping_member_cuts_off_calls_without_end() {
 #[tokio::test]
 async fn a_stopping_member_answers_the_questions_that_it_read() {
     let (release, released) = tokio::sync::watch::channel(false);
-    let waiting = Arc::new(Fake { released: Some(released), ..Fake::default() });
+    let waiting = Arc::new(Fake {
+        released: Some(released),
+        ..Fake::default()
+    });
     let served = Served::start(waiting.clone()).await;
     let peer = served.dial();
     let read = tokio::spawn(peer.heartbeat(entry(1, "x"), LONG));
@@ -150,20 +201,29 @@ async fn a_stopping_member_answers_the_questions_that_it_read() {
     let stopping = served.begin_stop();
     // It reads no more questions. So a new one has no effect, and its error shows that.
     let late = loop {
-        match peer.heartbeat(entry(2, "x"), Duration::from_millis(50)).await {
+        match peer
+            .heartbeat(entry(2, "x"), Duration::from_millis(50))
+            .await
+        {
             Err(CallError::Timeout) => {}
             answer => break answer,
         }
         release.send_replace(true);
     };
-    assert!(late.as_ref().is_err_and(|error| !error.may_have_happened()), "{late:?}");
+    assert!(
+        late.as_ref().is_err_and(|error| !error.may_have_happened()),
+        "{late:?}"
+    );
     assert_eq!(read.await.expect("no panic"), Ok(appended(1)));
     stopping.await.expect("no panic");
 }
 
 #[tokio::test]
 async fn a_question_to_a_member_that_stopped_may_have_had_an_effect() {
-    let stuck = Arc::new(Fake { is_stuck: true, ..Fake::default() });
+    let stuck = Arc::new(Fake {
+        is_stuck: true,
+        ..Fake::default()
+    });
     let served = Served::start(stuck.clone()).await;
     let peer = served.dial();
     let asked = tokio::spawn(peer.heartbeat(entry(1, "x"), LONG));
@@ -173,6 +233,9 @@ async fn a_question_to_a_member_that_stopped_may_have_had_an_effect() {
     served.stop().await;
     let error = asked.await.expect("no panic").expect_err("it was cut off");
     assert!(matches!(error, CallError::Interrupted(_)), "{error:?}");
-    let error = peer.heartbeat(entry(2, "x"), LONG).await.expect_err("it is gone");
+    let error = peer
+        .heartbeat(entry(2, "x"), LONG)
+        .await
+        .expect_err("it is gone");
     assert!(matches!(error, CallError::Unreachable(_)), "{error:?}");
 }

@@ -11,7 +11,8 @@ use tokio::net::TcpListener;
 use super::LONG;
 use crate::{CallError, Dialer, Network};
 
-/// Returns the error of a call to a server that answers every request with `headers` and `trailers`.
+/// Returns the error of a call to a server that answers every request with `headers` and
+/// `trailers`.
 async fn answered_with(
     status: u16,
     headers: &'static [(&'static str, &'static str)],
@@ -22,9 +23,12 @@ async fn answered_with(
     let serving = tokio::spawn(async move {
         let (stream, _) = socket.accept().await.expect("a connection");
         let service = service_fn(move |_| async move {
-            let trailers = trailers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+            let trailers = trailers
+                .iter()
+                .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
             let trailers = trailers.collect();
-            let body = Full::new(Bytes::new()).with_trailers(async { Some(Ok::<_, Infallible>(trailers)) });
+            let body = Full::new(Bytes::new())
+                .with_trailers(async { Some(Ok::<_, Infallible>(trailers)) });
             let mut response = http::Response::builder().status(status);
             for (name, value) in headers {
                 response = response.header(*name, *value);
@@ -35,7 +39,11 @@ async fn answered_with(
             .serve_connection(TokioIo::new(stream), service)
             .await
     });
-    let error = Network::default().dial(&[url]).probe(LONG).await.expect_err("no member");
+    let error = Network::default()
+        .dial(&[url])
+        .probe(LONG)
+        .await
+        .expect_err("no member");
     serving.abort();
     error
 }
@@ -47,7 +55,12 @@ async fn no_response_of_a_server_makes_a_caller_panic() {
         let error = answered_with(200, headers, trailers).await;
         assert!(matches!(error, CallError::Interrupted(_)), "{error:?}");
     }
-    for trailers in [&[("grpc-status", "x")][..], &[("grpc-status", "99")], &[("grpc-message", "%ff")], &[]] {
+    for trailers in [
+        &[("grpc-status", "x")][..],
+        &[("grpc-status", "99")],
+        &[("grpc-message", "%ff")],
+        &[],
+    ] {
         let error = answered_with(200, &[], trailers).await;
         assert!(matches!(error, CallError::Interrupted(_)), "{error:?}");
     }

@@ -26,10 +26,13 @@ impl Served {
     }
 
     pub(super) async fn start_at(url: &str, peer: Arc<Fake>) -> Self {
-        let listener = Listener::bind(&[url.to_owned()], None).await.expect("a free port");
+        let listener = Listener::bind(&[url.to_owned()], None)
+            .await
+            .expect("a free port");
         let url = format!("http://{}", listener.addresses()[0]);
         let (stop, stopped) = oneshot::channel();
-        let serving = tokio::spawn(listener.serve(always(peer), async { stopped.await.unwrap_or(()) }));
+        let serving =
+            tokio::spawn(listener.serve(always(peer), async { stopped.await.unwrap_or(()) }));
         Self { url, stop, serving }
     }
 

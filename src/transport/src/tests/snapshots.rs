@@ -16,11 +16,17 @@ use super::served::Served;
 use crate::{CHUNK_BYTES_MAX, CallError, read_snapshot, snapshot_frames};
 
 fn head() -> SnapshotHead {
-    SnapshotHead { header: Some(header()), vote: Some(vote(1)), ..SnapshotHead::default() }
+    SnapshotHead {
+        header: Some(header()),
+        vote: Some(vote(1)),
+        ..SnapshotHead::default()
+    }
 }
 
 async fn written(pieces: Vec<io::Result<Bytes>>) -> Vec<SnapshotChunk> {
-    snapshot_frames(head(), stream::iter(pieces), None).collect().await
+    snapshot_frames(head(), stream::iter(pieces), None)
+        .collect()
+        .await
 }
 
 async fn read(chunks: Vec<SnapshotChunk>) -> Result<Vec<u8>, CallError> {
@@ -38,12 +44,24 @@ async fn error(chunks: Vec<SnapshotChunk>) -> String {
 }
 
 async fn example() -> Vec<SnapshotChunk> {
-    written(["one", "two", "three"].map(|text| Ok(Bytes::from(text))).into()).await
+    written(
+        ["one", "two", "three"]
+            .map(|text| Ok(Bytes::from(text)))
+            .into(),
+    )
+    .await
 }
 
 #[tokio::test]
 async fn bytes_of_any_pieces_come_back() {
-    for sizes in [&[][..], &[0], &[1], &[0, 1, 0], &[CHUNK_BYTES_MAX], &[CHUNK_BYTES_MAX * 2 + 1, 5]] {
+    for sizes in [
+        &[][..],
+        &[0],
+        &[1],
+        &[0, 1, 0],
+        &[CHUNK_BYTES_MAX],
+        &[CHUNK_BYTES_MAX * 2 + 1, 5],
+    ] {
         let pieces: Vec<Bytes> = sizes
             .iter()
             .zip(1..)
@@ -62,13 +80,20 @@ async fn bytes_of_any_pieces_come_back() {
 #[tokio::test]
 async fn the_checksum_is_crc_32c_of_everything_so_far() {
     let chunks = written(vec![Ok(Bytes::from("12345")), Ok(Bytes::from("6789"))]).await;
-    let Some(Part::Data(last)) = &chunks[2].part else { panic!("{chunks:?}") };
+    let Some(Part::Data(last)) = &chunks[2].part else {
+        panic!("{chunks:?}")
+    };
     assert_eq!(last.crc32c, 0xe306_9283, "the check value of CRC-32C");
 }
 
 #[tokio::test]
 async fn a_source_that_fails_leaves_out_the_tail() {
-    let chunks = written(vec![Ok(Bytes::from("one")), Err(io::Error::other("disk")), Ok(Bytes::from("two"))]).await;
+    let chunks = written(vec![
+        Ok(Bytes::from("one")),
+        Err(io::Error::other("disk")),
+        Ok(Bytes::from("two")),
+    ])
+    .await;
     assert_eq!(chunks.len(), 2);
     assert_eq!(error(chunks).await, "snapshot: no tail");
 }
@@ -97,13 +122,18 @@ async fn every_frame_that_is_lost_doubled_or_out_of_place_is_noticed() {
 async fn every_bit_that_flips_is_noticed() {
     let whole = example().await;
     for at in 1..whole.len() - 1 {
-        let Some(Part::Data(piece)) = &whole[at].part else { panic!("{:?}", whole[at]) };
+        let Some(Part::Data(piece)) = &whole[at].part else {
+            panic!("{:?}", whole[at])
+        };
         for bit in 0..piece.data.len() * 8 {
             let mut bytes = piece.data.to_vec();
             bytes[bit / 8] ^= 1 << (bit % 8);
             let mut damaged = whole.clone();
             let crc32c = piece.crc32c;
-            damaged[at].part = Some(Part::Data(proto::quoratepb::SnapshotData { data: bytes.into(), crc32c }));
+            damaged[at].part = Some(Part::Data(proto::quoratepb::SnapshotData {
+                data: bytes.into(),
+                crc32c,
+            }));
             let reason = error(damaged).await;
             assert!(reason.contains("a bad checksum"), "{reason}");
         }
@@ -114,14 +144,35 @@ async fn every_bit_that_flips_is_noticed() {
 async fn the_error_names_the_defect() {
     let whole = example().await;
     assert_eq!(error(Vec::new()).await, "snapshot: no head");
-    assert_eq!(error(whole[1..].to_vec()).await, "snapshot: data before its head");
-    assert_eq!(error(whole[4..].to_vec()).await, "snapshot: a tail before its head");
-    assert_eq!(error(vec![SnapshotChunk { part: None }]).await, "snapshot: an empty frame");
-    assert_eq!(error(vec![whole[0].clone(), whole[0].clone()]).await, "snapshot: a second head");
-    assert_eq!(error(vec![whole[0].clone(), SnapshotChunk { part: None }]).await, "snapshot: an empty frame");
+    assert_eq!(
+        error(whole[1..].to_vec()).await,
+        "snapshot: data before its head"
+    );
+    assert_eq!(
+        error(whole[4..].to_vec()).await,
+        "snapshot: a tail before its head"
+    );
+    assert_eq!(
+        error(vec![SnapshotChunk { part: None }]).await,
+        "snapshot: an empty frame"
+    );
+    assert_eq!(
+        error(vec![whole[0].clone(), whole[0].clone()]).await,
+        "snapshot: a second head"
+    );
+    assert_eq!(
+        error(vec![whole[0].clone(), SnapshotChunk { part: None }]).await,
+        "snapshot: an empty frame"
+    );
     let short = vec![whole[0].clone(), whole[1].clone(), whole[4].clone()];
-    assert_eq!(error(short).await, "snapshot: a total of 11 bytes where 3 came");
-    assert_eq!(error([&whole[..], &whole[4..]].concat()).await, "snapshot: a frame after the tail");
+    assert_eq!(
+        error(short).await,
+        "snapshot: a total of 11 bytes where 3 came"
+    );
+    assert_eq!(
+        error([&whole[..], &whole[4..]].concat()).await,
+        "snapshot: a frame after the tail"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -131,17 +182,27 @@ async fn a_rate_is_kept() {
     let begun = Instant::now();
     let frames = snapshot_frames(head(), pieces, rate).count().await;
     assert_eq!(frames, 10);
-    assert_eq!(begun.elapsed(), Duration::from_millis(1750), "2 MiB, of which the last piece is not waited for");
+    assert_eq!(
+        begun.elapsed(),
+        Duration::from_millis(1750),
+        "2 MiB, of which the last piece is not waited for"
+    );
 }
 
 fn fetch() -> FetchRequest {
-    FetchRequest { header: Some(header()) }
+    FetchRequest {
+        header: Some(header()),
+    }
 }
 
 #[tokio::test]
 async fn a_state_is_fetched_over_the_network() {
     let served = Served::start(Arc::new(Fake::default())).await;
-    let chunks = served.dial().fetch(fetch(), Duration::from_secs(10)).await.unwrap();
+    let chunks = served
+        .dial()
+        .fetch(fetch(), Duration::from_secs(10))
+        .await
+        .unwrap();
     let chunks: Vec<SnapshotChunk> = chunks.try_collect().await.unwrap();
     let (read_head, pieces) = read_snapshot(stream::iter(chunks).boxed()).await.unwrap();
     assert_eq!(read_head.header, Some(header()), "the request arrived");
@@ -152,10 +213,21 @@ async fn a_state_is_fetched_over_the_network() {
 #[tokio::test]
 async fn a_refused_fetch_has_the_error_and_a_silent_one_times_out() {
     let refusing = Served::start(Fake::failing(CallError::NotServing)).await;
-    let refused = refusing.dial().fetch(fetch(), Duration::from_secs(10)).await;
+    let refused = refusing
+        .dial()
+        .fetch(fetch(), Duration::from_secs(10))
+        .await;
     assert_eq!(refused.err(), Some(CallError::NotServing));
-    let stuck = Served::start(Arc::new(Fake { is_stuck: true, ..Fake::default() })).await;
-    let chunks = stuck.dial().fetch(fetch(), Duration::from_secs(1)).await.unwrap();
+    let stuck = Served::start(Arc::new(Fake {
+        is_stuck: true,
+        ..Fake::default()
+    }))
+    .await;
+    let chunks = stuck
+        .dial()
+        .fetch(fetch(), Duration::from_secs(1))
+        .await
+        .unwrap();
     let chunks: Vec<_> = chunks.collect().await;
     assert_eq!(chunks.iter().filter(|chunk| chunk.is_ok()).count(), 2);
     assert_eq!(chunks.last(), Some(&Err(CallError::Timeout)));

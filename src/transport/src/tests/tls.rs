@@ -59,30 +59,45 @@ impl Files {
 
 /// Serves until the sender is dropped.
 async fn serve(tls: &Tls) -> (String, oneshot::Sender<()>) {
-    let listener = Listener::bind(&["https://127.0.0.1:0".to_owned()], Some(tls)).await.expect("a free port");
+    let listener = Listener::bind(&["https://127.0.0.1:0".to_owned()], Some(tls))
+        .await
+        .expect("a free port");
     let url = format!("https://{}", listener.addresses()[0]);
     let (stop, stopped) = oneshot::channel();
-    tokio::spawn(listener.serve(always(Arc::new(Fake::default())), async { stopped.await.unwrap_or(()) }));
+    tokio::spawn(listener.serve(always(Arc::new(Fake::default())), async {
+        stopped.await.unwrap_or(())
+    }));
     (url, stop)
 }
 
 fn dial(tls: &Tls, url: &str) -> Arc<dyn Peer> {
-    Network::with_tls(tls).expect("certificates").dial(&[url.to_owned()])
+    Network::with_tls(tls)
+        .expect("certificates")
+        .dial(&[url.to_owned()])
 }
 
 #[tokio::test]
 async fn members_of_one_authority_speak() {
     let files = Files::new();
     let (url, _stop) = serve(&files.tls()).await;
-    assert_eq!(dial(&files.tls(), &url).heartbeat(entry(5, vec![1; 1 << 20]), LONG).await, Ok(appended(5)));
+    assert_eq!(
+        dial(&files.tls(), &url)
+            .heartbeat(entry(5, vec![1; 1 << 20]), LONG)
+            .await,
+        Ok(appended(5))
+    );
 }
 
 #[tokio::test]
 async fn a_server_of_another_authority_is_not_reached() {
-    let (ours, other) = (Files::new(), Files::new());
+    let ours = Files::new();
+    let other = Files::new();
     let (url, _stop) = serve(&other.tls()).await;
     let error = dial(&ours.tls(), &url).probe(LONG).await;
-    assert!(matches!(&error, Err(CallError::Unreachable(reason)) if reason.contains("certificate")), "{error:?}");
+    assert!(
+        matches!(&error, Err(CallError::Unreachable(reason)) if reason.contains("certificate")),
+        "{error:?}"
+    );
 }
 
 #[tokio::test]
@@ -90,26 +105,50 @@ async fn a_server_with_another_name_is_not_reached() {
     let files = Files::for_name("127.0.0.2");
     let (url, _stop) = serve(&files.tls()).await;
     let error = dial(&files.tls(), &url).probe(LONG).await;
-    assert!(matches!(&error, Err(CallError::Unreachable(reason)) if reason.contains("certificate")), "{error:?}");
+    assert!(
+        matches!(&error, Err(CallError::Unreachable(reason)) if reason.contains("certificate")),
+        "{error:?}"
+    );
 }
 
 #[tokio::test]
 async fn a_caller_of_another_authority_is_served_only_where_none_is_asked_for() {
-    let (ours, other) = (Files::new(), Files::new());
-    let stranger = Tls { trust: Trust::Authorities(ours.path("ca.pem")), ..other.tls() };
+    let ours = Files::new();
+    let other = Files::new();
+    let stranger = Tls {
+        trust: Trust::Authorities(ours.path("ca.pem")),
+        ..other.tls()
+    };
     let (url, _stop) = serve(&ours.tls()).await;
-    dial(&stranger, &url).probe(LONG).await.expect_err("a stranger");
-    let (url, _stop) = serve(&Tls { trust: Trust::AnyServer, ..ours.tls() }).await;
-    dial(&stranger, &url).probe(LONG).await.expect("no certificate is needed");
+    dial(&stranger, &url)
+        .probe(LONG)
+        .await
+        .expect_err("a stranger");
+    let (url, _stop) = serve(&Tls {
+        trust: Trust::AnyServer,
+        ..ours.tls()
+    })
+    .await;
+    dial(&stranger, &url)
+        .probe(LONG)
+        .await
+        .expect("no certificate is needed");
 }
 
 #[tokio::test]
 async fn plain_callers_get_nothing_from_a_tls_port_and_the_other_way_round() {
     let files = Files::new();
     let (url, _stop) = serve(&files.tls()).await;
-    Network::default().dial(&[url.replace("https", "http")]).probe(LONG).await.expect_err("plain");
+    Network::default()
+        .dial(&[url.replace("https", "http")])
+        .probe(LONG)
+        .await
+        .expect_err("plain");
     let error = Network::default().dial(&[url]).probe(LONG).await;
-    assert!(matches!(&error, Err(CallError::Unreachable(reason)) if reason.contains("https://")), "{error:?}");
+    assert!(
+        matches!(&error, Err(CallError::Unreachable(reason)) if reason.contains("https://")),
+        "{error:?}"
+    );
     let plain = Listener::bind(&["https://127.0.0.1:0".to_owned()], None).await;
     assert!(matches!(plain.err(), Some(SetupError::Url { .. })));
 }
@@ -119,7 +158,9 @@ async fn members_connect_through_unix_sockets_also_after_a_restart() {
     let files = Files::for_name("localhost");
     for scheme in ["unix", "unixs", "unix"] {
         let url = format!("{scheme}://{}", files.path("peers").display());
-        let listener = Listener::bind(std::slice::from_ref(&url), Some(&files.tls())).await.expect("a socket");
+        let listener = Listener::bind(std::slice::from_ref(&url), Some(&files.tls()))
+            .await
+            .expect("a socket");
         let caller = dial(&files.tls(), &url);
         tokio::select! {
             () = listener.serve(always(Arc::new(Fake::default())), std::future::pending()) => unreachable!("it never stops"),
@@ -130,28 +171,61 @@ async fn members_connect_through_unix_sockets_also_after_a_restart() {
 
 #[tokio::test]
 async fn members_with_self_signed_certificates_connect() {
-    let (ours, other) = (Files::new(), Files::for_name("elsewhere"));
-    let trusting = |files: &Files| Tls { trust: Trust::AnyServer, ..files.tls() };
+    let ours = Files::new();
+    let other = Files::for_name("elsewhere");
+    let trusting = |files: &Files| Tls {
+        trust: Trust::AnyServer,
+        ..files.tls()
+    };
     let (url, _stop) = serve(&trusting(&other)).await;
-    dial(&trusting(&ours), &url).probe(LONG).await.expect("every server is trusted");
+    dial(&trusting(&ours), &url)
+        .probe(LONG)
+        .await
+        .expect("every server is trusted");
 }
 
 #[test]
 fn the_file_to_blame_is_named() {
-    let (files, other) = (Files::new(), Files::new());
+    let files = Files::new();
+    let other = Files::new();
     let blamed = |tls: &Tls, path: &Path| {
         for error in [tls.acceptor().err(), tls.connector().err()] {
             let text = error.expect("an error").to_string();
             assert!(text.starts_with(&path.display().to_string()), "{text}");
         }
     };
-    let (missing, empty) = (files.path("missing.pem"), files.path("empty.pem"));
+    let missing = files.path("missing.pem");
+    let empty = files.path("empty.pem");
     fs::write(&empty, "nothing here").expect("written");
     for path in [missing, empty] {
-        blamed(&Tls { cert: path.clone(), ..files.tls() }, &path);
-        blamed(&Tls { key: path.clone(), ..files.tls() }, &path);
-        blamed(&Tls { trust: Trust::Authorities(path.clone()), ..files.tls() }, &path);
+        blamed(
+            &Tls {
+                cert: path.clone(),
+                ..files.tls()
+            },
+            &path,
+        );
+        blamed(
+            &Tls {
+                key: path.clone(),
+                ..files.tls()
+            },
+            &path,
+        );
+        blamed(
+            &Tls {
+                trust: Trust::Authorities(path.clone()),
+                ..files.tls()
+            },
+            &path,
+        );
     }
     let key = other.path("key.pem");
-    blamed(&Tls { key: key.clone(), ..files.tls() }, &key);
+    blamed(
+        &Tls {
+            key: key.clone(),
+            ..files.tls()
+        },
+        &key,
+    );
 }

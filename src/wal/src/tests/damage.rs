@@ -20,12 +20,19 @@ fn sample() -> (SimFs, Model, Vec<PathBuf>) {
 /// Opens the log, and requires an error that names `path` and an offset up to `offset`.
 fn assert_refused(fs: &SimFs, path: &Path, offset: usize, what: &str) {
     match open(fs, SEGMENT) {
-        Err(Error::Corrupt { file, offset: found, what: found_what }) => {
+        Err(Error::Corrupt {
+            file,
+            offset: found,
+            what: found_what,
+        }) => {
             assert_eq!(file, path, "{what}: {found_what}");
             assert!(found <= offset as u64, "{what}: {found_what} at {found}");
         }
         Err(Error::UnknownFormat { file, .. }) => assert_eq!(file, path, "{what}"),
-        other => panic!("{what}: not refused: {:?}", other.map(|(_, recovered)| recovered)),
+        other => panic!(
+            "{what}: not refused: {:?}",
+            other.map(|(_, recovered)| recovered)
+        ),
     }
 }
 
@@ -64,7 +71,12 @@ fn a_segment_cut_at_any_byte_is_refused() {
         let original = fs.bytes(path).unwrap();
         for length in 0..original.len() {
             fs.edit(path, |bytes| bytes.truncate(length));
-            assert_refused(&fs, path, length, &format!("{} cut to {length}", path.display()));
+            assert_refused(
+                &fs,
+                path,
+                length,
+                &format!("{} cut to {length}", path.display()),
+            );
             fs.edit(path, |bytes| bytes.clone_from(&original));
         }
         fs.edit(path, |bytes| bytes.push(0));
@@ -79,7 +91,9 @@ fn a_segment_cut_at_any_byte_is_refused() {
 #[test]
 fn a_write_interrupted_at_any_byte_leaves_the_records_before_it() {
     let fs = SimFs::new();
-    let groups: Vec<Vec<Op>> = (0..8).map(|index| vec![Op::Append(entry(1, index, 120))]).collect();
+    let groups: Vec<Vec<Op>> = (0..8)
+        .map(|index| vec![Op::Append(entry(1, index, 120))])
+        .collect();
     let run = Run::new(&fs, &groups, SEGMENT);
     drop(run.log);
     let path = &segments(&fs)[0];
@@ -94,8 +108,16 @@ fn a_write_interrupted_at_any_byte_leaves_the_records_before_it() {
             assert_refused(&fs, path, length.max(40), &format!("zero from {length}"));
         } else {
             let (log, recovered) = open(&fs, SEGMENT).unwrap();
-            assert_eq!(contents(&log, &recovered), run.history[(length - opening) / frame], "zero from {length}");
-            assert_eq!(recovered.torn.is_some(), !(length - opening).is_multiple_of(frame), "zero from {length}");
+            assert_eq!(
+                contents(&log, &recovered),
+                run.history[(length - opening) / frame],
+                "zero from {length}"
+            );
+            assert_eq!(
+                recovered.torn.is_some(),
+                !(length - opening).is_multiple_of(frame),
+                "zero from {length}"
+            );
         }
         fs.edit(path, |bytes| bytes.clone_from(&original));
     }
@@ -104,7 +126,9 @@ fn a_write_interrupted_at_any_byte_leaves_the_records_before_it() {
 #[test]
 fn a_lost_sector_is_damage_if_a_later_group_proves_that_it_was_on_disk() {
     let fs = SimFs::new();
-    let groups: Vec<Vec<Op>> = (0..12).map(|index| vec![Op::Append(entry(1, index, 120))]).collect();
+    let groups: Vec<Vec<Op>> = (0..12)
+        .map(|index| vec![Op::Append(entry(1, index, 120))])
+        .collect();
     let run = Run::new(&fs, &groups, SEGMENT * 2);
     drop(run.log);
     let path = &segments(&fs)[0];
@@ -122,7 +146,13 @@ fn a_lost_sector_is_damage_if_a_later_group_proves_that_it_was_on_disk() {
 #[test]
 fn a_flip_in_a_record_full_of_zeros_costs_at_most_the_last_group() {
     let fs = SimFs::new();
-    let zeros = |index| Op::Append(Entry { term: 1, index, payload: vec![0; 1100].into() });
+    let zeros = |index| {
+        Op::Append(Entry {
+            term: 1,
+            index,
+            payload: vec![0; 1100].into(),
+        })
+    };
     let run = Run::new(&fs, &[vec![zeros(0)], vec![zeros(1)]], SEGMENT * 2);
     drop(run.log);
     let path = &segments(&fs)[0];
@@ -134,7 +164,10 @@ fn a_flip_in_a_record_full_of_zeros_costs_at_most_the_last_group() {
         fs.edit(path, |bytes| bytes[bit / 8] ^= 1 << (bit % 8));
         match open(&fs, SEGMENT * 2) {
             Ok((log, recovered)) => {
-                assert!(bit / 8 >= used - frame, "bit {bit} of a group before the last");
+                assert!(
+                    bit / 8 >= used - frame,
+                    "bit {bit} of a group before the last"
+                );
                 assert!(recovered.torn.is_some());
                 assert_eq!(contents(&log, &recovered), run.history[1]);
                 cut_off += 1;
@@ -153,7 +186,11 @@ fn a_missing_segment_is_refused() {
     for path in &paths[..paths.len() - 1] {
         let fs = fs.fork();
         fs.unlink(path).unwrap();
-        assert!(matches!(open(&fs, SEGMENT), Err(Error::Corrupt { .. })), "without {}", path.display());
+        assert!(
+            matches!(open(&fs, SEGMENT), Err(Error::Corrupt { .. })),
+            "without {}",
+            path.display()
+        );
     }
 }
 
@@ -182,18 +219,39 @@ fn records_that_contradict_the_log_are_refused() {
     let offset = u32::try_from(end).unwrap();
     let at = end - frame_len(16 + 100) + 12;
     let chain = u32::from_le_bytes(original[at..at + 4].try_into().unwrap());
-    let gap = Record::Entry { log_id: LogId { term: 1, index: 2 }, payload: b"" };
+    let gap = Record::Entry {
+        log_id: LogId { term: 1, index: 2 },
+        payload: b"",
+    };
     for (record, durable, wanted) in [
-        (Record::State(State::default()), offset + 8, "on disk before it was written"),
+        (
+            Record::State(State::default()),
+            offset + 8,
+            "on disk before it was written",
+        ),
         (gap, offset, "entry 2 does not follow"),
         (Record::Metadata(METADATA), offset, "out of place"),
         (Record::Crc(chain), offset, "out of place"),
     ] {
         let mut frame = Vec::new();
-        encode(&record, Place { sequence: 0, offset }, durable, chain, &mut frame);
-        fs.edit(path, |bytes| bytes[end..end + frame.len()].copy_from_slice(&frame));
+        encode(
+            &record,
+            Place {
+                sequence: 0,
+                offset,
+            },
+            durable,
+            chain,
+            &mut frame,
+        );
+        fs.edit(path, |bytes| {
+            bytes[end..end + frame.len()].copy_from_slice(&frame)
+        });
         let error = open(&fs, SEGMENT).unwrap_err().to_string();
-        assert!(error.contains(&format!("corrupt at offset {end}: ")) && error.contains(wanted), "{error}");
+        assert!(
+            error.contains(&format!("corrupt at offset {end}: ")) && error.contains(wanted),
+            "{error}"
+        );
         fs.edit(path, |bytes| bytes.clone_from(&original));
     }
 }
@@ -201,11 +259,27 @@ fn records_that_contradict_the_log_are_refused() {
 #[test]
 fn damage_is_found_when_an_entry_is_read() {
     let fs = SimFs::new();
-    let run = Run::new(&fs, &[vec![Op::Append(entry(1, 0, 100)), Op::Append(entry(1, 1, 100))]], SEGMENT);
+    let run = Run::new(
+        &fs,
+        &[vec![
+            Op::Append(entry(1, 0, 100)),
+            Op::Append(entry(1, 1, 100)),
+        ]],
+        SEGMENT,
+    );
     let reader = run.log.as_ref().unwrap().reader();
     let path = &segments(&fs)[0];
-    let at = fs.bytes(path).unwrap().iter().rposition(|&byte| byte != 0).unwrap() - 20;
+    let at = fs
+        .bytes(path)
+        .unwrap()
+        .iter()
+        .rposition(|&byte| byte != 0)
+        .unwrap()
+        - 20;
     fs.edit(path, |bytes| bytes[at] ^= 1);
     assert_eq!(reader.read(0..1, usize::MAX).unwrap(), [entry(1, 0, 100)]);
-    assert!(matches!(reader.read(1..2, usize::MAX), Err(Error::Corrupt { .. })));
+    assert!(matches!(
+        reader.read(1..2, usize::MAX),
+        Err(Error::Corrupt { .. })
+    ));
 }

@@ -1,4 +1,5 @@
-//! Directories that are locked, empty, or used by other software. Also tests the file system of the operating system.
+//! Directories that are locked, empty, or used by other software. Also tests the file system of the
+//! operating system.
 
 use super::*;
 use crate::{Fs, RealFs, dump};
@@ -13,7 +14,10 @@ fn a_directory_has_one_log_at_a_time() {
     let log = create(&fs, SEGMENT).unwrap();
     assert!(Log::exists(&fs, Path::new(DIR)).unwrap());
     let error = open(&fs, SEGMENT).unwrap_err();
-    assert_eq!(error.to_string(), format!("{DIR}: locked by another process"));
+    assert_eq!(
+        error.to_string(),
+        format!("{DIR}: locked by another process")
+    );
     drop(log);
     assert!(matches!(create(&fs, SEGMENT), Err(Error::Exists { .. })));
     drop(open(&fs, SEGMENT).unwrap());
@@ -26,7 +30,10 @@ fn a_foreign_directory_is_left_alone() {
     fs.create_dir(Path::new(DIR)).unwrap();
     let foreign = Path::new(DIR).join("holiday.jpg");
     fs.create(&foreign).unwrap();
-    for error in [open(&fs, SEGMENT).unwrap_err(), create(&fs, SEGMENT).unwrap_err()] {
+    for error in [
+        open(&fs, SEGMENT).unwrap_err(),
+        create(&fs, SEGMENT).unwrap_err(),
+    ] {
         assert!(matches!(error, Error::Foreign { file } if file == foreign));
     }
     assert_eq!(fs.list(Path::new(DIR)).unwrap(), ["holiday.jpg"]);
@@ -37,9 +44,19 @@ fn another_format_is_called_by_its_name() {
     let fs = SimFs::new();
     drop(create(&fs, SEGMENT).unwrap());
     fs.edit(&segments(&fs)[0], |bytes| bytes[8] = 2);
-    assert!(matches!(open(&fs, SEGMENT), Err(Error::UnknownFormat { found: 2, known: 1, .. })));
+    assert!(matches!(
+        open(&fs, SEGMENT),
+        Err(Error::UnknownFormat {
+            found: 2,
+            known: 1,
+            ..
+        })
+    ));
     fs.edit(&segments(&fs)[0], |bytes| bytes[0] = b'q');
-    assert!(matches!(open(&fs, SEGMENT), Err(Error::Corrupt { offset: 0, .. })));
+    assert!(matches!(
+        open(&fs, SEGMENT),
+        Err(Error::Corrupt { offset: 0, .. })
+    ));
 }
 
 #[test]
@@ -48,7 +65,9 @@ fn a_segment_under_a_wrong_name_is_refused() {
     drop(create(&fs, SEGMENT).unwrap());
     let wrong = Path::new(DIR).join("0000000000000001-0000000000000000.wal");
     fs.rename(&segments(&fs)[0], &wrong).unwrap();
-    assert!(matches!(open(&fs, SEGMENT), Err(Error::Corrupt { offset: 16, file, .. }) if file == wrong));
+    assert!(
+        matches!(open(&fs, SEGMENT), Err(Error::Corrupt { offset: 16, file, .. }) if file == wrong)
+    );
 }
 
 /// Some disks block other requests while they free a large file.
@@ -64,13 +83,20 @@ fn purged_segments_give_their_space_back_bit_by_bit() {
         log.append(&entry(1, index, 1 << 20)).unwrap();
     }
     let log_id = LogId { term: 1, index: 13 };
-    log.save_snapshot(Snapshot { log_id, data: Bytes::new() }).unwrap();
+    log.save_snapshot(Snapshot {
+        log_id,
+        data: Bytes::new(),
+    })
+    .unwrap();
     log.purge(log_id).unwrap();
     log.commit().unwrap();
     log.delete_purged().unwrap();
     let begun = std::time::Instant::now();
     while oldest.metadata().unwrap().len() > u64::from(LARGE / 2) {
-        assert!(begun.elapsed() < std::time::Duration::from_secs(60), "it keeps its space");
+        assert!(
+            begun.elapsed() < std::time::Duration::from_secs(60),
+            "it keeps its space"
+        );
         std::thread::sleep(std::time::Duration::from_millis(10));
     }
 }
@@ -90,9 +116,15 @@ fn the_real_file_system_keeps_the_same_log() {
         log.commit().unwrap();
         log.delete_purged().unwrap();
     }
-    assert!(matches!(Log::open(Arc::clone(&fs), &dir, options(SEGMENT)), Err(Error::Locked { .. })));
+    assert!(matches!(
+        Log::open(Arc::clone(&fs), &dir, options(SEGMENT)),
+        Err(Error::Locked { .. })
+    ));
     let names = fs.list(&dir).unwrap();
-    assert!(names.iter().any(|name| name == "lock") && names.len() < 6, "{names:?}");
+    assert!(
+        names.iter().any(|name| name == "lock") && names.len() < 6,
+        "{names:?}"
+    );
     for name in names.iter().filter(|name| name.contains(".wal")) {
         assert_eq!(std::fs::metadata(dir.join(name)).unwrap().len() % 512, 0);
     }
@@ -124,19 +156,35 @@ fn a_dump_prints_every_record_and_stops_at_damage() {
     }
     drop(run.log);
     let last = segments(&fs).pop().unwrap();
-    let used = fs.bytes(&last).unwrap().iter().rposition(|&byte| byte != 0).unwrap();
+    let used = fs
+        .bytes(&last)
+        .unwrap()
+        .iter()
+        .rposition(|&byte| byte != 0)
+        .unwrap();
     fs.edit(&last, |bytes| bytes[used - 9] ^= 4);
     let mut damaged = Vec::new();
-    assert!(matches!(dump(&fs, Path::new(DIR), &mut damaged), Err(Error::Corrupt { file, .. }) if file == last));
+    assert!(
+        matches!(dump(&fs, Path::new(DIR), &mut damaged), Err(Error::Corrupt { file, .. }) if file == last)
+    );
     let damaged = String::from_utf8(damaged).unwrap();
-    assert!(text.starts_with(&damaged) && damaged.lines().count() == text.lines().count() - 2, "{damaged}");
+    assert!(
+        text.starts_with(&damaged) && damaged.lines().count() == text.lines().count() - 2,
+        "{damaged}"
+    );
 }
 
 #[test]
 fn a_dump_reports_a_missing_log_and_a_full_output() {
     let fs = SimFs::new();
-    assert!(matches!(dump(&fs, Path::new(DIR), &mut Vec::new()), Err(Error::NotFound { .. })));
+    assert!(matches!(
+        dump(&fs, Path::new(DIR), &mut Vec::new()),
+        Err(Error::NotFound { .. })
+    ));
     drop(create(&fs, SEGMENT).unwrap());
     let mut full: &mut [u8] = &mut [0; 10];
-    assert!(matches!(dump(&fs, Path::new(DIR), &mut full), Err(Error::Output(_))));
+    assert!(matches!(
+        dump(&fs, Path::new(DIR), &mut full),
+        Err(Error::Output(_))
+    ));
 }

@@ -1,5 +1,6 @@
-//! Every system call of a script fails in every way, and then the process or the machine fails. All acknowledged records must survive, and the log
-//! must be a prefix of what was written. The same applies to failures during recovery, even to two of them.
+//! Every system call of a script fails in every way, and then the process or the machine fails. All
+//! acknowledged records must survive, and the log must be a prefix of what was written. The same
+//! applies to failures during recovery, even to two of them.
 
 use super::*;
 use crate::{Fault, SurvivingWrites};
@@ -21,7 +22,10 @@ fn calls_of_script() -> u64 {
     drop(run.log);
     let last = segments(&fs).pop().unwrap();
     let sequence = last.file_name().unwrap().to_str().unwrap()[..16].to_owned();
-    assert!(*sequence >= *"0000000000000005", "the script fills segments: {sequence}");
+    assert!(
+        *sequence >= *"0000000000000005",
+        "the script fills segments: {sequence}"
+    );
     assert!(segments(&fs).len() < 5, "the script deletes segments");
     fs.calls()
 }
@@ -36,30 +40,48 @@ fn run_with(after: u64, fault: Fault) -> (SimFs, Run) {
 #[test]
 fn any_failing_call_costs_nothing_acknowledged() {
     for after in 0..calls_of_script() {
-        for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::PowerCut] {
+        for fault in [
+            Fault::Eio,
+            Fault::Enospc,
+            Fault::ShortWrite,
+            Fault::PowerCut,
+        ] {
             let (fs, run) = run_with(after, fault);
             for survival in POWER_CUTS {
                 let fs = fs.fork();
                 fs.power_cycle(survival);
-                run.verify(&fs, SEGMENT, run.durable, &format!("{fault:?} at call {after}, {survival:?}"));
+                run.verify(
+                    &fs,
+                    SEGMENT,
+                    run.durable,
+                    &format!("{fault:?} at call {after}, {survival:?}"),
+                );
             }
             fs.restart();
-            run.verify(&fs, SEGMENT, run.written, &format!("{fault:?} at call {after}, process restarted"));
+            run.verify(
+                &fs,
+                SEGMENT,
+                run.written,
+                &format!("{fault:?} at call {after}, process restarted"),
+            );
         }
     }
 }
 
-/// After a failed sync, the cache has bytes that the disk never got. If a new process relied on them, a power cut would remove the records that it
-/// acknowledged after them.
+/// After a failed sync, the cache has bytes that the disk never got. If a new process relied on
+/// them, a power cut would remove the records that it acknowledged after them.
 #[test]
 fn what_a_failed_sync_left_in_the_cache_is_written_again() {
     for after in 0..calls_of_script() {
         let (fs, run) = run_with(after, Fault::Eio);
         fs.restart();
-        let Ok((log, recovered)) = open(&fs, SEGMENT) else { continue };
+        let Ok((log, recovered)) = open(&fs, SEGMENT) else {
+            continue;
+        };
         let found = contents(&log, &recovered);
         fs.power_cycle(SurvivingWrites::Nothing);
-        let (log, recovered) = open(&fs, SEGMENT).unwrap_or_else(|error| panic!("call {after}: {error}"));
+        let (log, recovered) =
+            open(&fs, SEGMENT).unwrap_or_else(|error| panic!("call {after}: {error}"));
         assert_eq!(contents(&log, &recovered), found, "call {after}");
         drop(run);
     }
@@ -70,13 +92,17 @@ fn what_a_failed_sync_left_in_the_cache_is_written_again() {
 fn recovery_may_be_interrupted_at_any_call_twice() {
     let mut torn = 0;
     for after in (0..calls_of_script()).step_by(2) {
-        for (fault, survival) in
-            [(Fault::PowerCut, SurvivingWrites::Random(after)), (Fault::ShortWrite, SurvivingWrites::Everything)]
-        {
+        for (fault, survival) in [
+            (Fault::PowerCut, SurvivingWrites::Random(after)),
+            (Fault::ShortWrite, SurvivingWrites::Everything),
+        ] {
             let (fs, _) = run_with(after, fault);
             fs.power_cycle(survival);
-            let Ok((log, recovered)) = open(&fs.fork(), SEGMENT) else { continue };
-            // Recovery of a torn end makes all calls that a recovery can make. So the test needs no other logs.
+            let Ok((log, recovered)) = open(&fs.fork(), SEGMENT) else {
+                continue;
+            };
+            // Recovery of a torn end makes all calls that a recovery can make. So the test needs no
+            // other logs.
             if recovered.torn.is_none() {
                 continue;
             }
@@ -88,7 +114,8 @@ fn recovery_may_be_interrupted_at_any_call_twice() {
                         let what = format!(
                             "{fault:?} at {after}, then {first_fault:?} at {first}, then power cut at {second}"
                         );
-                        let (log, recovered) = open(fs, SEGMENT).unwrap_or_else(|error| panic!("{what}: {error}"));
+                        let (log, recovered) =
+                            open(fs, SEGMENT).unwrap_or_else(|error| panic!("{what}: {error}"));
                         assert_eq!(contents(&log, &recovered), expected, "{what}");
                     });
                 });
@@ -102,7 +129,9 @@ fn recovery_may_be_interrupted_at_any_call_twice() {
 fn for_each_interruption(fs: &SimFs, fault: Fault, check: impl Fn(&SimFs, u64)) {
     let calls = {
         let fs = fs.fork();
-        open(&fs, SEGMENT).map(drop).expect("recovers without a fault");
+        open(&fs, SEGMENT)
+            .map(drop)
+            .expect("recovers without a fault");
         fs.calls()
     };
     for after in 0..calls {
@@ -139,18 +168,34 @@ fn a_failing_call_of_recovery_is_reported_and_costs_nothing() {
 #[test]
 fn any_subset_of_unsynced_sectors_leaves_a_prefix() {
     let commit = |index| Op::State(voted(1, Some(LogId { term: 1, index })));
-    let zeros = Op::Append(Entry { term: 1, index: 3, payload: vec![0; 1100].into() });
+    let zeros = Op::Append(Entry {
+        term: 1,
+        index: 3,
+        payload: vec![0; 1100].into(),
+    });
     let groups = [
-        vec![Op::State(voted(1, None)), Op::Append(entry(1, 0, 100)), Op::Append(entry(1, 1, 100))],
+        vec![
+            Op::State(voted(1, None)),
+            Op::Append(entry(1, 0, 100)),
+            Op::Append(entry(1, 1, 100)),
+        ],
         vec![commit(0)],
         vec![commit(1)],
-        vec![Op::Append(entry(1, 2, 700)), zeros, Op::Append(entry(1, 4, 30)), Op::Append(entry(1, 5, 900))],
+        vec![
+            Op::Append(entry(1, 2, 700)),
+            zeros,
+            Op::Append(entry(1, 4, 30)),
+            Op::Append(entry(1, 5, 900)),
+        ],
     ];
     let mut calls = 0;
     for is_counting in [true, false] {
         let fs = SimFs::new();
         // The last call of the groups is the sync of the last.
-        fs.fail_after(if is_counting { u64::MAX } else { calls - 1 }, Fault::PowerCut);
+        fs.fail_after(
+            if is_counting { u64::MAX } else { calls - 1 },
+            Fault::PowerCut,
+        );
         let run = Run::new(&fs, &groups, 4096);
         calls = fs.calls();
         if is_counting {
@@ -172,7 +217,9 @@ fn a_recovered_log_goes_on() {
     for after in (0..calls_of_script()).step_by(7) {
         let (fs, _) = run_with(after, Fault::PowerCut);
         fs.power_cycle(SurvivingWrites::Random(after));
-        let Ok((mut log, recovered)) = open(&fs, SEGMENT) else { continue };
+        let Ok((mut log, recovered)) = open(&fs, SEGMENT) else {
+            continue;
+        };
         let mut model = contents(&log, &recovered);
         for _ in 0..20 {
             let op = Op::Append(entry(9, model.next(), 90));
@@ -192,7 +239,13 @@ fn k26_a_failed_log_takes_nothing_more() {
     let mut log = create(&fs, SEGMENT).unwrap();
     log.append(&entry(1, 0, 10)).unwrap();
     fs.fail_after(1, Fault::Eio);
-    assert!(matches!(log.commit(), Err(Error::Io { operation: "fdatasync", .. })));
+    assert!(matches!(
+        log.commit(),
+        Err(Error::Io {
+            operation: "fdatasync",
+            ..
+        })
+    ));
     assert!(matches!(log.commit(), Err(Error::Failed)));
     assert!(matches!(log.append(&entry(1, 1, 10)), Err(Error::Failed)));
     assert!(matches!(log.save_state(voted(1, None)), Err(Error::Failed)));

@@ -1,5 +1,5 @@
-//! Tests of the whole crate, mostly on the simulated disk. A script writes records, a model has the expected content, and the tests compare both
-//! after each kind of failure.
+//! Tests of the whole crate, mostly on the simulated disk. A script writes records, a model has the
+//! expected content, and the tests compare both after each kind of failure.
 
 mod damage;
 mod directory;
@@ -19,11 +19,20 @@ const DIR: &str = "/member/wal";
 const METADATA: &[u8] = b"member 1 of cluster 2";
 
 fn options(segment_bytes: u32) -> Options {
-    Options { segment_bytes, ..Options::default() }
+    Options {
+        segment_bytes,
+        ..Options::default()
+    }
 }
 
 fn create(fs: &SimFs, segment_bytes: u32) -> Result<Log, Error> {
-    Ok(Log::create(Arc::new(fs.clone()), Path::new(DIR), METADATA, options(segment_bytes))?.0)
+    Ok(Log::create(
+        Arc::new(fs.clone()),
+        Path::new(DIR),
+        METADATA,
+        options(segment_bytes),
+    )?
+    .0)
 }
 
 fn open(fs: &SimFs, segment_bytes: u32) -> Result<(Log, Recovered), Error> {
@@ -33,13 +42,24 @@ fn open(fs: &SimFs, segment_bytes: u32) -> Result<(Log, Recovered), Error> {
 /// The segments' paths, oldest first.
 fn segments(fs: &SimFs) -> Vec<PathBuf> {
     let names = crate::segment::list(fs, Path::new(DIR)).unwrap();
-    names.iter().map(|name| Path::new(DIR).join(name.to_string())).collect()
+    names
+        .iter()
+        .map(|name| Path::new(DIR).join(name.to_string()))
+        .collect()
 }
 
 /// An entry whose payload encodes its term and index, in up to `length` bytes that are not zero.
 fn entry(term: u64, index: u64, length: usize) -> Entry {
-    let payload: Bytes = format!("{term}:{index}|").bytes().cycle().take(length).collect();
-    Entry { term, index, payload }
+    let payload: Bytes = format!("{term}:{index}|")
+        .bytes()
+        .cycle()
+        .take(length)
+        .collect();
+    Entry {
+        term,
+        index,
+        payload,
+    }
 }
 
 /// A change that writes one record.
@@ -77,7 +97,11 @@ impl Model {
     }
 
     fn last(&self) -> Option<LogId> {
-        self.entries.values().next_back().map(Entry::log_id).or(self.purged)
+        self.entries
+            .values()
+            .next_back()
+            .map(Entry::log_id)
+            .or(self.purged)
     }
 
     fn apply(&mut self, op: &Op) {
@@ -90,8 +114,12 @@ impl Model {
             Op::Snapshot(snapshot) => self.snapshot = Some(snapshot.clone()),
             Op::Purge(upto) if self.purged.is_some_and(|purged| purged.index >= upto.index) => {}
             Op::Purge(upto) => {
-                let is_held = self.entries.get(&upto.index).is_some_and(|entry| entry.term == upto.term);
-                self.entries.retain(|index, _| is_held && *index > upto.index);
+                let is_held = self
+                    .entries
+                    .get(&upto.index)
+                    .is_some_and(|entry| entry.term == upto.term);
+                self.entries
+                    .retain(|index, _| is_held && *index > upto.index);
                 self.purged = Some(*upto);
             }
         }
@@ -101,7 +129,13 @@ impl Model {
     fn seen(&self) -> Self {
         let mut seen = self.clone();
         if let Some(commit) = self.state.commit {
-            seen.state.commit = self.last().map(|last| if commit.index > last.index { last } else { commit });
+            seen.state.commit = self.last().map(|last| {
+                if commit.index > last.index {
+                    last
+                } else {
+                    commit
+                }
+            });
         }
         seen
     }
@@ -112,7 +146,10 @@ fn contents(log: &Log, recovered: &Recovered) -> Model {
     assert_eq!(recovered.metadata, METADATA);
     let entries = read_all(&log.reader());
     let model = Model {
-        entries: entries.into_iter().map(|entry| (entry.index, entry)).collect(),
+        entries: entries
+            .into_iter()
+            .map(|entry| (entry.index, entry))
+            .collect(),
         state: recovered.state,
         snapshot: recovered.snapshot.clone(),
         purged: recovered.purged,
@@ -127,29 +164,54 @@ fn read_all(reader: &Reader) -> Vec<Entry> {
 
 /// A state with a vote.
 fn voted(term: u64, commit: Option<LogId>) -> State {
-    State { term, voted_for: Some(term * 10), is_vote_committed: term.is_multiple_of(2), commit }
+    State {
+        term,
+        voted_for: Some(term * 10),
+        is_vote_committed: term.is_multiple_of(2),
+        commit,
+    }
 }
 
-/// Groups that use every record type, fill several segments of 1 KiB, and replace entries. They purge within the log, in a group of their own, with
-/// an entry of another history, and beyond the end of the log.
+/// Groups that use every record type, fill several segments of 1 KiB, and replace entries. They
+/// purge within the log, in a group of their own, with an entry of another history, and beyond the
+/// end of the log.
 fn script() -> Vec<Vec<Op>> {
-    let append = |term, index| Op::Append(entry(term, index, 20 + usize::try_from(index).unwrap() * 13 % 90));
+    let append = |term, index| {
+        Op::Append(entry(
+            term,
+            index,
+            20 + usize::try_from(index).unwrap() * 13 % 90,
+        ))
+    };
     let appends = |term, from: u64, to: u64| (from..to).map(move |index| append(term, index));
     let id = |term, index| LogId { term, index };
-    let mark =
-        |term, index| Op::Snapshot(Snapshot { log_id: id(term, index), data: Bytes::from_static(b"members 1 2 3") });
+    let mark = |term, index| {
+        Op::Snapshot(Snapshot {
+            log_id: id(term, index),
+            data: Bytes::from_static(b"members 1 2 3"),
+        })
+    };
     vec![
         vec![Op::State(voted(1, None))],
         appends(1, 0, 3).collect(),
         vec![Op::State(voted(1, Some(id(1, 2))))],
         appends(1, 3, 12).collect(),
-        vec![Op::State(voted(1, Some(id(1, 5)))), append(1, 12), Op::State(voted(1, Some(id(1, 7))))],
+        vec![
+            Op::State(voted(1, Some(id(1, 5)))),
+            append(1, 12),
+            Op::State(voted(1, Some(id(1, 7)))),
+        ],
         vec![Op::State(voted(2, Some(id(1, 7))))],
         appends(2, 9, 14).collect(),
         vec![mark(1, 7), append(2, 14)],
         vec![Op::Purge(id(1, 4))],
-        vec![Op::State(voted(2, Some(id(2, 12)))), Op::Append(entry(2, 15, 700))],
-        appends(2, 16, 24).chain([mark(2, 20), Op::Purge(id(2, 18))]).collect(),
+        vec![
+            Op::State(voted(2, Some(id(2, 12)))),
+            Op::Append(entry(2, 15, 700)),
+        ],
+        appends(2, 16, 24)
+            .chain([mark(2, 20), Op::Purge(id(2, 18))])
+            .collect(),
         vec![Op::State(voted(2, Some(id(2, 23))))],
         appends(3, 24, 40).chain([mark(3, 38)]).collect(),
         vec![Op::Purge(id(3, 36))],
@@ -174,14 +236,20 @@ struct Run {
 impl Run {
     /// Runs `groups` on a new log until one fails.
     fn new(fs: &SimFs, groups: &[Vec<Op>], segment_bytes: u32) -> Self {
-        let mut run =
-            Run { history: vec![Model::default()], durable: 0, written: 0, log: create(fs, segment_bytes).ok() };
+        let mut run = Run {
+            history: vec![Model::default()],
+            durable: 0,
+            written: 0,
+            log: create(fs, segment_bytes).ok(),
+        };
         groups.iter().find(|group| run.commit(group).is_err());
         run
     }
 
     fn commit(&mut self, group: &[Op]) -> Result<(), Error> {
-        let Some(log) = &mut self.log else { return Err(Error::Failed) };
+        let Some(log) = &mut self.log else {
+            return Err(Error::Failed);
+        };
         let mut must_sync = false;
         for op in group {
             let mut model = self.history[self.history.len() - 1].clone();
@@ -202,7 +270,8 @@ impl Run {
         log.delete_purged()
     }
 
-    /// Asserts that the log on `fs` opens and holds what the model held after at least `least` records.
+    /// Asserts that the log on `fs` opens and holds what the model held after at least `least`
+    /// records.
     fn verify(&self, fs: &SimFs, segment_bytes: u32, least: usize, what: &str) {
         let (log, recovered) = match open(fs, segment_bytes) {
             // The log was not even created.
@@ -210,7 +279,14 @@ impl Run {
             opened => opened.unwrap_or_else(|error| panic!("{what}: {error}")),
         };
         let found = contents(&log, &recovered);
-        let is_one_of = self.history[least..].iter().any(|model| model.seen() == found);
-        assert!(is_one_of, "{what}: {} to {} records expected, found {found:#?}", least, self.history.len() - 1);
+        let is_one_of = self.history[least..]
+            .iter()
+            .any(|model| model.seen() == found);
+        assert!(
+            is_one_of,
+            "{what}: {} to {} records expected, found {found:#?}",
+            least,
+            self.history.len() - 1
+        );
     }
 }

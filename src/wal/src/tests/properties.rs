@@ -8,16 +8,32 @@ use crate::SurvivingWrites;
 /// A step. Its numbers are adjusted to the state of the log when it runs.
 #[derive(Debug, Clone)]
 enum Step {
-    Append { back: u64, count: u64, length: usize },
+    Append {
+        back: u64,
+        count: u64,
+        length: usize,
+    },
     Vote,
-    Commit { back: u64 },
-    Snapshot { back: u64 },
-    Purge { back: u64 },
-    PurgeBeyond { ahead: u64 },
-    PurgeOther { back: u64 },
+    Commit {
+        back: u64,
+    },
+    Snapshot {
+        back: u64,
+    },
+    Purge {
+        back: u64,
+    },
+    PurgeBeyond {
+        ahead: u64,
+    },
+    PurgeOther {
+        back: u64,
+    },
     Write,
     Restart,
-    PowerCut { seed: u64 },
+    PowerCut {
+        seed: u64,
+    },
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -38,25 +54,59 @@ fn step() -> impl Strategy<Value = Step> {
 
 impl Step {
     fn ops(&self, model: &Model) -> Vec<Op> {
-        let held = |back: u64| model.entries.values().rev().nth(usize::try_from(back).unwrap()).map(Entry::log_id);
-        let (term, next) = (model.state.term, model.next());
+        let held = |back: u64| {
+            model
+                .entries
+                .values()
+                .rev()
+                .nth(usize::try_from(back).unwrap())
+                .map(Entry::log_id)
+        };
+        let term = model.state.term;
+        let next = model.next();
         match *self {
-            Step::Append { back, count, length } => {
-                let from = next.saturating_sub(back).max(model.purged.map_or(0, |purged| purged.index + 1));
-                (from..from + count).map(|index| Op::Append(entry(term, index, length))).collect()
+            Step::Append {
+                back,
+                count,
+                length,
+            } => {
+                let from = next
+                    .saturating_sub(back)
+                    .max(model.purged.map_or(0, |purged| purged.index + 1));
+                (from..from + count)
+                    .map(|index| Op::Append(entry(term, index, length)))
+                    .collect()
             }
             Step::Vote => vec![Op::State(voted(term + 1, model.state.commit))],
             Step::Commit { back } => {
-                vec![Op::State(State { commit: held(back).or(model.state.commit), ..model.state })]
+                vec![Op::State(State {
+                    commit: held(back).or(model.state.commit),
+                    ..model.state
+                })]
             }
-            Step::Snapshot { back } => {
-                held(back).map(|log_id| Op::Snapshot(Snapshot { log_id, data: "members".into() })).into_iter().collect()
-            }
+            Step::Snapshot { back } => held(back)
+                .map(|log_id| {
+                    Op::Snapshot(Snapshot {
+                        log_id,
+                        data: "members".into(),
+                    })
+                })
+                .into_iter()
+                .collect(),
             Step::Purge { back } => held(back).map(Op::Purge).into_iter().collect(),
-            Step::PurgeBeyond { ahead } => vec![Op::Purge(LogId { term, index: next + ahead })],
-            Step::PurgeOther { back } => {
-                held(back).map(|log_id| Op::Purge(LogId { term: term + 1, ..log_id })).into_iter().collect()
-            }
+            Step::PurgeBeyond { ahead } => vec![Op::Purge(LogId {
+                term,
+                index: next + ahead,
+            })],
+            Step::PurgeOther { back } => held(back)
+                .map(|log_id| {
+                    Op::Purge(LogId {
+                        term: term + 1,
+                        ..log_id
+                    })
+                })
+                .into_iter()
+                .collect(),
             Step::Write | Step::Restart | Step::PowerCut { .. } => Vec::new(),
         }
     }
@@ -67,19 +117,35 @@ fn check(log: &Log, model: &Model) {
     let reader = log.reader();
     let held: Vec<Entry> = model.entries.values().cloned().collect();
     let range = reader.range();
-    assert_eq!(range, model.purged.map_or(0, |purged| purged.index + 1)..model.next());
+    assert_eq!(
+        range,
+        model.purged.map_or(0, |purged| purged.index + 1)..model.next()
+    );
     assert_eq!(read_all(&reader), held);
-    assert_eq!((reader.index.read().last(), reader.index.read().purged()), (model.last(), model.purged));
+    assert_eq!(
+        (reader.index.read().last(), reader.index.read().purged()),
+        (model.last(), model.purged)
+    );
     for index in range.start.saturating_sub(2)..range.end + 2 {
         let purged = model.purged.filter(|purged| purged.index == index);
-        assert_eq!(reader.log_id(index), model.entries.get(&index).map(Entry::log_id).or(purged), "{index}");
+        assert_eq!(
+            reader.log_id(index),
+            model.entries.get(&index).map(Entry::log_id).or(purged),
+            "{index}"
+        );
         match reader.read(index..index + 3, 400) {
             Ok(entries) => {
                 let at = usize::try_from(index - range.start).unwrap();
-                assert!(!entries.is_empty() && held[at..].starts_with(&entries), "{index}");
+                assert!(
+                    !entries.is_empty() && held[at..].starts_with(&entries),
+                    "{index}"
+                );
             }
             Err(error) => {
-                assert!(matches!(error, Error::Missing { .. }) && !range.contains(&index), "{index}: {error}")
+                assert!(
+                    matches!(error, Error::Missing { .. }) && !range.contains(&index),
+                    "{index}: {error}"
+                )
             }
         }
     }
@@ -114,7 +180,10 @@ fn run(steps: &[Step], segment_bytes: u32) {
                 }
                 let (reopened, recovered) = open(&fs, segment_bytes).unwrap();
                 let found = contents(&reopened, &recovered);
-                assert!(history.iter().any(|model| model.seen() == found), "{found:#?} is none of {history:#?}");
+                assert!(
+                    history.iter().any(|model| model.seen() == found),
+                    "{found:#?} is none of {history:#?}"
+                );
                 check(&reopened, &found);
                 log = reopened;
                 history = vec![found];

@@ -1,8 +1,10 @@
-//! Delivers missed events to watchers that are behind, from the recent changes or from scans of the history.
+//! Delivers missed events to watchers that are behind, from the recent changes or from scans of the
+//! history.
 //!
-//! If the changes are in memory, a watcher catches up as soon as its stream has space. Otherwise, the hub scans the history. Each
-//! scan serves watchers that are about equally far behind. The readers take turns. A scan starts at the watcher of its reader that is
-//! furthest behind: this one soon reaches the others, and shares the remaining scans with them.
+//! If the changes are in memory, a watcher catches up as soon as its stream has space. Otherwise,
+//! the hub scans the history. Each scan serves watchers that are about equally far behind. The
+//! readers take turns. A scan starts at the watcher of its reader that is furthest behind: this one
+//! soon reaches the others, and shares the remaining scans with them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,20 +28,26 @@ const MESSAGE_BYTES_MAX: usize = 1 << 20;
 impl Engine {
     /// Lists a stream for [`serve`](Self::serve) if it has watchers that are behind.
     pub(super) fn start_serving(&mut self, key: Key<Stream>) {
-        let Some(stream) = self.streams.get_mut(key) else { return };
+        let Some(stream) = self.streams.get_mut(key) else {
+            return;
+        };
         if !stream.behind.is_empty() && !stream.is_served {
             stream.is_served = true;
             self.served.push(stream.queue.reader(), key);
         }
     }
 
-    /// Serves the listed readers in turn, one watcher at a time. Stops when there is no more work, or after about `checks` checked events.
+    /// Serves the listed readers in turn, one watcher at a time. Stops when there is no more work,
+    /// or after about `checks` checked events.
     pub(super) fn serve(&mut self, checks: usize) {
         let mut left = checks;
         while left > 0 {
             let Some(key) = self.served.pop() else { return };
-            let Some(stream) = self.streams.get_mut(key) else { continue };
-            let (reader, first) = (stream.queue.reader(), stream.behind.first().copied());
+            let Some(stream) = self.streams.get_mut(key) else {
+                continue;
+            };
+            let reader = stream.queue.reader();
+            let first = stream.behind.first().copied();
             let first = first.filter(|_| stream.queue.has_space_beside(stream.reserved));
             if let Some(checked) = first.and_then(|(next, watcher)| self.advance(watcher, next)) {
                 left = left.saturating_sub(1 + checked);
@@ -50,20 +58,30 @@ impl Engine {
         }
     }
 
-    /// Sends one message with missed events to a watcher. Returns the number of checked events; `None` if its stream has to wait for memory.
+    /// Sends one message with missed events to a watcher. Returns the number of checked events;
+    /// `None` if its stream has to wait for memory.
     fn advance(&mut self, key: Key<Watcher>, next: Revision) -> Option<usize> {
-        let Some(watcher) = self.watchers.get(key) else { return Some(0) };
-        // Both cases need a scan, even if the changes are still in memory: a watcher with a compacted start must get that error, and one that starts
-        // at the compact revision itself must not get the previous versions of its keys.
+        let Some(watcher) = self.watchers.get(key) else {
+            return Some(0);
+        };
+        // Both cases need a scan, even if the changes are still in memory: a watcher with a
+        // compacted start must get that error, and one that starts at the compact revision itself
+        // must not get the previous versions of its keys.
         let starts_too_early = next == watcher.start && next <= self.history.compact_revision();
         if next < self.recent.start() || starts_too_early {
-            if !self.scanned_memory.has_room_for(&self.streams.get(watcher.stream)?.queue) {
+            if !self
+                .scanned_memory
+                .has_room_for(&self.streams.get(watcher.stream)?.queue)
+            {
                 return None;
             }
             self.put(key, Position::Remote, next);
             return Some(0);
         }
-        let (mut selections, mut bytes, mut checks, mut reached) = (Vec::new(), 0, 0, next);
+        let mut selections = Vec::new();
+        let mut bytes = 0;
+        let mut checks = 0;
+        let mut reached = next;
         let checks_per_event = 1 + watcher.range_bytes() / BYTES_PER_LOOK;
         for kept in self.recent.since(next) {
             reached = kept.change.revision.next();
@@ -91,11 +109,23 @@ impl Engine {
         bytes: usize,
         charge: Option<Arc<Charge>>,
     ) -> bool {
-        let Some(watcher) = self.watchers.get_mut(key) else { return true };
-        let Some(stream) = self.streams.get_mut(watcher.stream) else { return true };
+        let Some(watcher) = self.watchers.get_mut(key) else {
+            return true;
+        };
+        let Some(stream) = self.streams.get_mut(watcher.stream) else {
+            return true;
+        };
         let count: usize = selections.iter().map(Selection::len).sum();
-        let Some(selections) = Selections::from_vec(selections) else { return true };
-        let events = WatchEvents { id: watcher.id, revision, prev_kv: watcher.prev_kv, selections, charge };
+        let Some(selections) = Selections::from_vec(selections) else {
+            return true;
+        };
+        let events = WatchEvents {
+            id: watcher.id,
+            revision,
+            prev_kv: watcher.prev_kv,
+            selections,
+            charge,
+        };
         let is_taken = stream.queue.push(WatchMessage::Events(events), bytes);
         if is_taken {
             watcher.is_quiet = false;
@@ -104,39 +134,61 @@ impl Engine {
         is_taken
     }
 
-    /// Returns the next scan, if watchers need one. They wait until it is [finished](Self::finish_scan).
+    /// Returns the next scan, if watchers need one. They wait until it is
+    /// [finished](Self::finish_scan).
     pub(crate) fn next_scan(&mut self) -> Option<Scan> {
-        let needs_previous = |key| self.watchers.get(key).is_some_and(|watcher| watcher.prev_kv);
+        let needs_previous = |key| {
+            self.watchers
+                .get(key)
+                .is_some_and(|watcher| watcher.prev_kv)
+        };
         let (reader, watchers) = self.remote.next_turn(TARGETS_MAX, needs_previous)?;
-        let (mut targets, mut range_bytes) = (Vec::new(), 0);
+        let mut targets = Vec::new();
+        let mut range_bytes = 0;
         for (next, key) in watchers {
             if range_bytes >= RANGE_BYTES_MAX {
                 break;
             }
             self.put(key, Position::Scanned, next);
-            let Some(watcher) = self.watchers.get(key) else { continue };
+            let Some(watcher) = self.watchers.get(key) else {
+                continue;
+            };
             range_bytes += watcher.range_bytes();
-            let (range, filters, prev_kv) = (watcher.range.clone(), watcher.filters, watcher.prev_kv);
-            targets.push(ScanTarget { watcher: key, range, filters, prev_kv, next });
+            let range = watcher.range.clone();
+            let filters = watcher.filters;
+            let prev_kv = watcher.prev_kv;
+            targets.push(ScanTarget {
+                watcher: key,
+                range,
+                filters,
+                prev_kv,
+                next,
+            });
         }
         Some(Scan { reader, targets })
     }
 
-    /// Delivers the results of a scan. It skips watchers that were cancelled meanwhile. If a queue has no space, or its reader no memory,
-    /// the watcher keeps its revision.
+    /// Delivers the results of a scan. It skips watchers that were cancelled meanwhile. If a queue
+    /// has no space, or its reader no memory, the watcher keeps its revision.
     pub(crate) fn finish_scan(&mut self, scanned: Scanned) {
         self.remote.end_turn(scanned.reader.as_ref());
         let charges = self.charges(&scanned);
         for (key, finding) in scanned.findings {
-            let Some(watcher) = self.watchers.get(key) else { continue };
-            let (stream, next) = (watcher.stream, watcher.next);
+            let Some(watcher) = self.watchers.get(key) else {
+                continue;
+            };
+            let stream = watcher.stream;
+            let next = watcher.next;
             #[cfg(feature = "seeded-bugs")]
             let scanned_next = scanned.next;
             match finding {
                 Finding::Compacted(left) => self.lose(key, left),
                 Finding::Postponed => self.put(key, Position::Remote, next),
-                // The scan ended before this watcher's revision. The watcher must not miss the turn of its reader.
-                Finding::Events { .. } if next >= scanned.next => self.put(key, Position::Remote, next),
+                // The scan ended before this watcher's revision. The watcher must not miss the turn
+                // of its reader.
+                Finding::Events { .. } if next >= scanned.next => {
+                    self.put(key, Position::Remote, next)
+                }
                 #[cfg(feature = "seeded-bugs")]
                 Finding::Events { .. } if model::seeded_bug("watch that skips what it missed") => {
                     self.place(key, next.max(scanned_next));
@@ -145,7 +197,13 @@ impl Engine {
                     let charge = self.reader_of(key).and_then(|reader| charges.get(&reader));
                     let is_refused = bytes > 0 && charge.is_some_and(Option::is_none);
                     if !is_refused
-                        && self.hand_over(key, scanned.revision, selections, bytes, charge.cloned().flatten())
+                        && self.hand_over(
+                            key,
+                            scanned.revision,
+                            selections,
+                            bytes,
+                            charge.cloned().flatten(),
+                        )
                     {
                         self.place(key, next.max(scanned.next));
                     } else {
@@ -161,29 +219,46 @@ impl Engine {
     fn charges(&self, scanned: &Scanned) -> BTreeMap<ReaderId, Option<Arc<Charge>>> {
         let mut found = BTreeMap::<ReaderId, usize>::new();
         for (key, finding) in &scanned.findings {
-            if let Finding::Events { bytes: bytes @ 1.., .. } = finding
+            if let Finding::Events {
+                bytes: bytes @ 1.., ..
+            } = finding
                 && let Some(reader) = self.reader_of(*key)
             {
                 *found.entry(reader).or_default() += bytes;
             }
         }
         let charge = |(reader, bytes): (ReaderId, usize)| {
-            let charge = self.scanned_memory.charge(&reader, bytes.min(scanned.bytes));
+            let charge = self
+                .scanned_memory
+                .charge(&reader, bytes.min(scanned.bytes));
             (reader, charge)
         };
         found.into_iter().map(charge).collect()
     }
 
     fn reader_of(&self, key: Key<Watcher>) -> Option<ReaderId> {
-        self.streams.get(self.watchers.get(key)?.stream)?.queue.reader()
+        self.streams
+            .get(self.watchers.get(key)?.stream)?
+            .queue
+            .reader()
     }
 
     /// Ends a watcher whose next revision was compacted.
     fn lose(&mut self, key: Key<Watcher>, compact_revision: Revision) {
-        let Some(watcher) = self.watchers.get(key) else { return };
-        let Some(stream) = self.streams.get(watcher.stream) else { return };
+        let Some(watcher) = self.watchers.get(key) else {
+            return;
+        };
+        let Some(stream) = self.streams.get(watcher.stream) else {
+            return;
+        };
         let next = watcher.next;
-        if stream.queue.push(WatchMessage::Compacted { id: watcher.id, compact_revision }, 0) {
+        if stream.queue.push(
+            WatchMessage::Compacted {
+                id: watcher.id,
+                compact_revision,
+            },
+            0,
+        ) {
             self.index.remove(&watcher.range, key);
             self.put(key, Position::Compacted, next);
         } else {
@@ -191,8 +266,8 @@ impl Engine {
         }
     }
 
-    /// Delivers missed changes to the live watchers. If the changes were compacted, the watchers that need them are behind from now on. Each gets the
-    /// error as soon as its queue has space.
+    /// Delivers missed changes to the live watchers. If the changes were compacted, the watchers
+    /// that need them are behind from now on. Each gets the error as soon as its queue has space.
     pub(crate) fn take_missed(&mut self, missed: MissedChanges) {
         let due = self.recent.next();
         match missed {
@@ -226,8 +301,9 @@ impl Engine {
         }
     }
 
-    /// Returns the first missed revision that the hub has to read for the live watchers. All of them wait for this read. So if it would take long,
-    /// mostly after a snapshot, this returns none, and each watcher reads by itself.
+    /// Returns the first missed revision that the hub has to read for the live watchers. All of
+    /// them wait for this read. So if it would take long, mostly after a snapshot, this returns
+    /// none, and each watcher reads by itself.
     pub(crate) fn next_missing(&mut self) -> Option<Revision> {
         let due = self.missing_from()?;
         if self.known.get() - due.get() >= self.missed_max {
@@ -236,12 +312,18 @@ impl Engine {
         self.missing_from()
     }
 
-    /// Continues at a later revision. Live watchers that did not get all changes before it are behind from now on.
+    /// Continues at a later revision. Live watchers that did not get all changes before it are
+    /// behind from now on.
     fn skip_to(&mut self, left: Revision) {
         let due = self.recent.next();
-        let live = self.watchers.iter().filter(|(_, watcher)| watcher.position == Position::Live);
-        let cut_off: Vec<(Key<Watcher>, Revision)> =
-            live.map(|(key, watcher)| (key, watcher.next.max(due))).filter(|(_, next)| *next < left).collect();
+        let live = self
+            .watchers
+            .iter()
+            .filter(|(_, watcher)| watcher.position == Position::Live);
+        let cut_off: Vec<(Key<Watcher>, Revision)> = live
+            .map(|(key, watcher)| (key, watcher.next.max(due)))
+            .filter(|(_, next)| *next < left)
+            .collect();
         self.recent.skip_to(left);
         for (key, next) in cut_off {
             self.put(key, Position::Behind, next);

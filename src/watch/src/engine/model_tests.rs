@@ -13,7 +13,9 @@ use crate::recent_changes::RecentChanges;
 use crate::request::watched;
 use crate::scan::{MissedChanges, Scanned};
 use crate::testing::{Dice, Rig, TestStore, Write, now, revision};
-use crate::{Filters, History, ReaderId, Refusal, WatchEvents, WatchMessage, WatchRequest, WatchStream};
+use crate::{
+    Filters, History, ReaderId, Refusal, WatchEvents, WatchMessage, WatchRequest, WatchStream,
+};
 
 const KEYS: [&str; 6] = ["a", "b", "ba", "bb", "c", "d"];
 
@@ -61,12 +63,20 @@ impl Seen {
         assert_eq!(events.prev_kv, self.request.prev_kv);
         for selection in events.selections() {
             let (at, due) = self.due(store).expect("an event that did not happen");
-            assert_eq!(selection.revision(), at, "the next revision with anything in it, from {}", self.cursor);
+            assert_eq!(
+                selection.revision(),
+                at,
+                "the next revision with anything in it, from {}",
+                self.cursor
+            );
             assert_eq!(selection.len(), due.len(), "all of revision {at}");
             for (event, due) in selection.iter().zip(&due) {
                 assert_eq!((event.kind, &event.kv), (due.kind, &due.kv));
                 let is_gone = at.previous() < store.compact_revision() && event.previous.is_none();
-                assert!(!self.request.prev_kv || event.previous == due.previous || is_gone, "{event:?} {due:?}");
+                assert!(
+                    !self.request.prev_kv || event.previous == due.previous || is_gone,
+                    "{event:?} {due:?}"
+                );
             }
             self.cursor = at.next();
         }
@@ -76,7 +86,10 @@ impl Seen {
     /// Checks that no event up to `at` is still expected.
     fn check_progress(&self, store: &TestStore, at: Revision) {
         assert!(!self.is_compacted && self.request.start_revision <= at);
-        assert!(self.due(store).is_none_or(|(due, _)| due > at), "progress to {at} before its events");
+        assert!(
+            self.due(store).is_none_or(|(due, _)| due > at),
+            "progress to {at} before its events"
+        );
     }
 }
 
@@ -103,7 +116,9 @@ impl Client {
     /// Reads up to `count` messages; returns how many there were.
     fn read(&mut self, store: &Arc<TestStore>, count: u64) -> u64 {
         for nth in 0..count {
-            let Some(message) = self.stream.try_recv() else { return nth };
+            let Some(message) = self.stream.try_recv() else {
+                return nth;
+            };
             *self.heard.entry(kind(&message)).or_default() += 1;
             self.receive(store, &message);
         }
@@ -127,9 +142,15 @@ impl Client {
                 assert_eq!(*reason, expected);
             }
             WatchMessage::Events(events) => {
-                self.watchers.get_mut(&events.id).expect("a watcher").receive(store, events);
+                self.watchers
+                    .get_mut(&events.id)
+                    .expect("a watcher")
+                    .receive(store, events);
             }
-            WatchMessage::Progress { id: Some(id), revision } => {
+            WatchMessage::Progress {
+                id: Some(id),
+                revision,
+            } => {
                 let seen = &self.watchers[id];
                 assert!(seen.request.progress_notify);
                 seen.check_progress(store, *revision);
@@ -137,22 +158,35 @@ impl Client {
             WatchMessage::Progress { id: None, revision } => {
                 assert!(!self.watchers.is_empty() && *revision >= self.told);
                 self.told = *revision;
-                self.watchers.values().for_each(|seen| seen.check_progress(store, *revision));
+                self.watchers
+                    .values()
+                    .for_each(|seen| seen.check_progress(store, *revision));
             }
             WatchMessage::Canceled { id, .. } => {
                 while let Some(asked) = self.asked.pop_front() {
-                    let Asked::Cancel(asked) = asked else { panic!("a create without an answer") };
+                    let Asked::Cancel(asked) = asked else {
+                        panic!("a create without an answer")
+                    };
                     if asked == *id {
                         break;
                     }
-                    assert!(!self.watchers.contains_key(&asked), "a cancel without an answer");
+                    assert!(
+                        !self.watchers.contains_key(&asked),
+                        "a cancel without an answer"
+                    );
                 }
                 assert!(self.watchers.remove(id).is_some());
             }
-            WatchMessage::Compacted { id, compact_revision } => {
+            WatchMessage::Compacted {
+                id,
+                compact_revision,
+            } => {
                 let seen = self.watchers.get_mut(id).expect("a watcher");
                 assert!(!seen.is_compacted && *compact_revision <= store.compact_revision());
-                assert!(seen.cursor < *compact_revision, "the next events were not compacted");
+                assert!(
+                    seen.cursor < *compact_revision,
+                    "the next events were not compacted"
+                );
                 seen.is_compacted = true;
             }
         }
@@ -172,24 +206,41 @@ impl Client {
         assert!(at <= store.revision());
         let range = watched(request.range.clone());
         assert!(!range.is_empty() && request.start_revision >= Revision::ZERO);
-        let cursor = if request.start_revision == Revision::ZERO { at.next() } else { request.start_revision };
-        let taken = self.watchers.insert(id, Seen { request, range, cursor, is_compacted: false });
+        let cursor = if request.start_revision == Revision::ZERO {
+            at.next()
+        } else {
+            request.start_revision
+        };
+        let taken = self.watchers.insert(
+            id,
+            Seen {
+                request,
+                range,
+                cursor,
+                is_compacted: false,
+            },
+        );
         assert!(taken.is_none());
     }
 
-    /// Returns the oldest create without an answer. Earlier cancels must have had no watcher to cancel.
+    /// Returns the oldest create without an answer. Earlier cancels must have had no watcher to
+    /// cancel.
     fn next_create(&mut self) -> WatchRequest {
         loop {
             match self.asked.pop_front().expect("an answer without a request") {
                 Asked::Create(request) => return request,
-                Asked::Cancel(id) => assert!(!self.watchers.contains_key(&id), "a cancel without an answer"),
+                Asked::Cancel(id) => assert!(
+                    !self.watchers.contains_key(&id),
+                    "a cancel without an answer"
+                ),
             }
         }
     }
 
     fn is_synced(&self, at: Revision) -> bool {
         let mut watchers = self.watchers.values();
-        !self.watchers.is_empty() && watchers.all(|seen| !seen.is_compacted && seen.request.start_revision <= at)
+        !self.watchers.is_empty()
+            && watchers.all(|seen| !seen.is_compacted && seen.request.start_revision <= at)
     }
 }
 
@@ -197,7 +248,9 @@ fn kind(message: &WatchMessage) -> &'static str {
     match message {
         WatchMessage::Created { .. } => "created",
         WatchMessage::CreateRefused { .. } => "refused",
-        WatchMessage::Events(events) if events.selections().len() > 1 => "events of several revisions",
+        WatchMessage::Events(events) if events.selections().len() > 1 => {
+            "events of several revisions"
+        }
         WatchMessage::Events(_) => "events of one revision",
         WatchMessage::Progress { id: None, .. } => "progress of a stream",
         WatchMessage::Progress { .. } => "progress of a watcher",
@@ -214,7 +267,8 @@ fn random_request(dice: &mut Dice, store: &Arc<TestStore>) -> WatchRequest {
         3 => KeyRange::prefix(key),
         _ => KeyRange::from_wire(key, Bytes::from(dice.choose(&KEYS))),
     };
-    let (current, compacted) = (store.revision().get(), store.compact_revision().get());
+    let current = store.revision().get();
+    let compacted = store.compact_revision().get();
     let start = match dice.roll(10) {
         0..=2 => 0,
         3 => compacted,
@@ -225,7 +279,10 @@ fn random_request(dice: &mut Dice, store: &Arc<TestStore>) -> WatchRequest {
     WatchRequest {
         range,
         start_revision: revision(start),
-        filters: Filters { no_put: dice.roll(6) == 0, no_delete: dice.roll(6) == 0 },
+        filters: Filters {
+            no_put: dice.roll(6) == 0,
+            no_delete: dice.roll(6) == 0,
+        },
         prev_kv: dice.roll(2) == 0,
         progress_notify: dice.roll(2) == 0,
         id: (dice.roll(3) == 0).then(|| dice.choose(&[0, 1, 2, 3])),
@@ -252,9 +309,16 @@ impl World {
         let mut dice = Dice(seed);
         let store = TestStore::with_read_max(dice.choose(&[0, 1, 3]));
         let mut rig = Rig::new(&store, dice.choose(&[1, 4, 100]));
-        rig.engine.recent = RecentChanges::new(rig.revision().next(), dice.choose(&[1, 3, 10, 1024]));
+        rig.engine.recent =
+            RecentChanges::new(rig.revision().next(), dice.choose(&[1, 3, 10, 1024]));
         rig.engine.missed_max = dice.choose(&[1, 5, 1024]);
-        Self { dice, rig, clients: Vec::new(), reading: None, tally: Tally::new() }
+        Self {
+            dice,
+            rig,
+            clients: Vec::new(),
+            reading: None,
+            tally: Tally::new(),
+        }
     }
 
     fn step(&mut self) {
@@ -282,9 +346,15 @@ impl World {
         }
         let engine = &self.rig.engine;
         for (_, stream) in engine.streams.iter() {
-            let mut watchers = stream.watchers.values().map(|key| engine.watchers.get(*key).expect("a watcher"));
+            let mut watchers = stream
+                .watchers
+                .values()
+                .map(|key| engine.watchers.get(*key).expect("a watcher"));
             let are_synced = watchers.all(|watcher| is_synced(watcher, engine.revision()));
-            assert_eq!(stream.is_synced(engine.revision()), are_synced && !stream.watchers.is_empty());
+            assert_eq!(
+                stream.is_synced(engine.revision()),
+                are_synced && !stream.watchers.is_empty()
+            );
         }
     }
 
@@ -306,7 +376,11 @@ impl World {
 
     fn compact(&mut self) {
         let current = self.rig.revision().get();
-        let back = if self.dice.roll(3) == 0 { 0 } else { i64::try_from(self.dice.roll(20)).unwrap() };
+        let back = if self.dice.roll(3) == 0 {
+            0
+        } else {
+            i64::try_from(self.dice.roll(20)).unwrap()
+        };
         if self.dice.roll(10) == 0 && current > back {
             self.rig.store.compact(revision(current - back));
         } else if self.dice.roll(200) == 0 {
@@ -317,9 +391,13 @@ impl World {
 
     fn open_or_drop(&mut self) {
         if self.clients.len() < 4 {
-            let stream = self.rig.handle.open_stream(self.dice.choose(&[1, 2, 5, 50]));
+            let stream = self
+                .rig
+                .handle
+                .open_stream(self.dice.choose(&[1, 2, 5, 50]));
             stream.set_reader(ReaderId::of_user(["a", "b", "c"][self.clients.len() % 3]));
-            let (asked, watchers) = (VecDeque::new(), BTreeMap::new());
+            let asked = VecDeque::new();
+            let watchers = BTreeMap::new();
             self.clients.push(Client {
                 stream,
                 asked,
@@ -352,7 +430,9 @@ impl World {
             }
             None => {
                 if let Some(from) = self.rig.engine.next_missing() {
-                    self.reading = Some(Reading::Missed(MissedChanges::read(&self.rig.store, from).unwrap()));
+                    self.reading = Some(Reading::Missed(
+                        MissedChanges::read(&self.rig.store, from).unwrap(),
+                    ));
                 } else if let Some(scan) = self.rig.engine.next_scan() {
                     self.reading = Some(Reading::Scanned(scan.run(&self.rig.store).unwrap()));
                 }
@@ -374,7 +454,13 @@ impl World {
         loop {
             self.rig.settle();
             let store = &self.rig.store;
-            if self.clients.iter_mut().map(|client| client.read(store, u64::MAX)).sum::<u64>() == 0 {
+            if self
+                .clients
+                .iter_mut()
+                .map(|client| client.read(store, u64::MAX))
+                .sum::<u64>()
+                == 0
+            {
                 break;
             }
         }
@@ -383,7 +469,11 @@ impl World {
     fn check_end(mut self) -> Tally {
         self.finish();
         let store = Arc::clone(&self.rig.store);
-        let count: usize = self.clients.iter().map(|client| client.watchers.len()).sum();
+        let count: usize = self
+            .clients
+            .iter()
+            .map(|client| client.watchers.len())
+            .sum();
         let counters = self.rig.handle.counters();
         assert_eq!(counters.behind.get(), 0);
         assert_eq!(counters.watchers.get(), count as u64);
@@ -391,14 +481,24 @@ impl World {
             for seen in client.watchers.values().filter(|seen| !seen.is_compacted) {
                 assert_eq!(seen.due(&store), None, "a missing event");
             }
-            assert!(!client.asked.iter().any(|asked| matches!(asked, Asked::Create(_))), "not answered");
+            assert!(
+                !client
+                    .asked
+                    .iter()
+                    .any(|asked| matches!(asked, Asked::Create(_))),
+                "not answered"
+            );
             client.asked.clear();
             client.told = Revision::ZERO;
             now(client.stream.request_progress()).expect("space for a request");
         }
         self.finish();
         for client in &self.clients {
-            let expected = if client.is_synced(store.revision()) { store.revision() } else { Revision::ZERO };
+            let expected = if client.is_synced(store.revision()) {
+                store.revision()
+            } else {
+                Revision::ZERO
+            };
             assert_eq!(client.told, expected, "progress");
         }
         for client in std::mem::take(&mut self.clients) {
@@ -406,9 +506,18 @@ impl World {
         }
         self.rig.settle();
         let counters = self.rig.handle.counters();
-        assert_eq!((counters.watchers.get(), counters.streams.get(), counters.behind.get()), (0, 0, 0));
+        assert_eq!(
+            (
+                counters.watchers.get(),
+                counters.streams.get(),
+                counters.behind.get()
+            ),
+            (0, 0, 0)
+        );
         for key in KEYS {
-            self.rig.engine.index.visit(key.as_bytes(), |watcher| panic!("{watcher:?} is still there"));
+            self.rig.engine.index.visit(key.as_bytes(), |watcher| {
+                panic!("{watcher:?} is still there")
+            });
         }
         self.tally
     }

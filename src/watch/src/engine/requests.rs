@@ -19,7 +19,9 @@ impl Engine {
     /// Handles the requests of a stream that woke the hub.
     pub(super) fn visit(&mut self, queue: &Arc<StreamQueue>) {
         queue.mark_unlisted();
-        let key = *queue.key.get_or_init(|| self.streams.insert(Stream::new(Arc::clone(queue))));
+        let key = *queue
+            .key
+            .get_or_init(|| self.streams.insert(Stream::new(Arc::clone(queue))));
         // If the stream adds more requests meanwhile, it wakes the hub again.
         for _ in 0..REQUESTS_MAX {
             match queue.next_request() {
@@ -34,10 +36,15 @@ impl Engine {
     }
 
     fn create(&mut self, key: Key<Stream>, request: WatchRequest) {
-        let (revision, delivered) = (self.store_revision(), self.revision());
-        let Some(stream) = self.streams.get_mut(key) else { return };
+        let revision = self.store_revision();
+        let delivered = self.revision();
+        let Some(stream) = self.streams.get_mut(key) else {
+            return;
+        };
         let range = watched(request.range);
-        let is_taken = request.id.is_some_and(|id| stream.watchers.contains_key(&id));
+        let is_taken = request
+            .id
+            .is_some_and(|id| stream.watchers.contains_key(&id));
         let refusal = if request.start_revision < Revision::ZERO {
             Some(Refusal::NegativeRevision)
         } else if range.is_empty() {
@@ -46,13 +53,19 @@ impl Engine {
             is_taken.then_some(Refusal::DuplicateId)
         };
         if let Some(reason) = refusal {
-            stream.queue.push(WatchMessage::CreateRefused { reason, revision }, 0);
+            stream
+                .queue
+                .push(WatchMessage::CreateRefused { reason, revision }, 0);
             return;
         }
         let id = request.id.unwrap_or_else(|| stream.take_id());
         stream.queue.push(WatchMessage::Created { id, revision }, 0);
         let start = request.start_revision;
-        let next = if start == Revision::ZERO { revision.next() } else { start };
+        let next = if start == Revision::ZERO {
+            revision.next()
+        } else {
+            start
+        };
         let watcher = Watcher {
             stream: key,
             id,
@@ -79,16 +92,27 @@ impl Engine {
 
     fn cancel(&mut self, key: Key<Stream>, id: i64) {
         let revision = self.store_revision();
-        let Some(stream) = self.streams.get_mut(key) else { return };
-        let Some(watcher) = stream.watchers.remove(&id) else { return };
-        stream.queue.push(WatchMessage::Canceled { id, revision }, 0);
+        let Some(stream) = self.streams.get_mut(key) else {
+            return;
+        };
+        let Some(watcher) = stream.watchers.remove(&id) else {
+            return;
+        };
+        stream
+            .queue
+            .push(WatchMessage::Canceled { id, revision }, 0);
         self.forget(watcher);
     }
 
-    /// Removes a dropped stream. If it has many watchers, this takes several visits, so that the hub serves other streams in between.
+    /// Removes a dropped stream. If it has many watchers, this takes several visits, so that the
+    /// hub serves other streams in between.
     fn close(&mut self, key: Key<Stream>) {
-        let Some(stream) = self.streams.get_mut(key) else { return };
-        let some: Vec<_> = iter::from_fn(|| stream.watchers.pop_first()).take(FORGOTTEN_PER_VISIT).collect();
+        let Some(stream) = self.streams.get_mut(key) else {
+            return;
+        };
+        let some: Vec<_> = iter::from_fn(|| stream.watchers.pop_first())
+            .take(FORGOTTEN_PER_VISIT)
+            .collect();
         let is_last = stream.watchers.is_empty();
         if !is_last {
             self.to_visit.push_back(Arc::clone(&stream.queue));
@@ -102,7 +126,9 @@ impl Engine {
     }
 
     fn forget(&mut self, key: Key<Watcher>) {
-        let Some(watcher) = self.watchers.get(key) else { return };
+        let Some(watcher) = self.watchers.get(key) else {
+            return;
+        };
         if watcher.position != Position::Compacted {
             self.index.remove(&watcher.range, key);
             self.indexed_bytes += watcher.range_bytes();
@@ -117,12 +143,19 @@ impl Engine {
         self.counters.watchers.subtract(1);
     }
 
-    /// Notes a request for progress. The answer must cover all writes that were acknowledged before the request, so the hub catches up with the store
-    /// first. All requests that wait for this get one answer. A stream without watchers gets no answer, even if it gets a watcher before the answer
-    /// is due.
+    /// Notes a request for progress. The answer must cover all writes that were acknowledged before
+    /// the request, so the hub catches up with the store first. All requests that wait for this get
+    /// one answer. A stream without watchers gets no answer, even if it gets a watcher before the
+    /// answer is due.
     fn ask_progress(&mut self, key: Key<Stream>) {
         let revision = self.store_revision();
-        let Some(stream) = self.streams.get_mut(key).filter(|stream| !stream.watchers.is_empty()) else { return };
+        let Some(stream) = self
+            .streams
+            .get_mut(key)
+            .filter(|stream| !stream.watchers.is_empty())
+        else {
+            return;
+        };
         if stream.progress_due.replace(revision).is_none() {
             self.asking.push(key);
         }
@@ -133,13 +166,17 @@ impl Engine {
         let revision = self.revision();
         let streams = &mut self.streams;
         self.asking.retain(|key| {
-            let Some(stream) = streams.get_mut(*key) else { return false };
+            let Some(stream) = streams.get_mut(*key) else {
+                return false;
+            };
             if stream.progress_due.is_some_and(|due| due > revision) {
                 return true;
             }
             stream.progress_due = None;
             if stream.is_synced(revision) {
-                stream.queue.push(WatchMessage::Progress { id: None, revision }, 0);
+                stream
+                    .queue
+                    .push(WatchMessage::Progress { id: None, revision }, 0);
             }
             false
         });

@@ -10,7 +10,13 @@ use crate::{Filters, ReaderId, Refusal, WatchMessage, WatchRequest};
 /// A store at revision 6: `a` put, changed, deleted (2, 3, 4), `b` put (5), `a` put again (6).
 fn rig() -> Rig {
     let rig = Rig::new(&TestStore::with_read_max(0), 100);
-    for write in [("a", Some("1")), ("a", Some("2")), ("a", None), ("b", Some("3")), ("a", Some("4"))] {
+    for write in [
+        ("a", Some("1")),
+        ("a", Some("2")),
+        ("a", None),
+        ("b", Some("3")),
+        ("a", Some("4")),
+    ] {
         rig.write(&[write]);
     }
     rig
@@ -24,7 +30,10 @@ fn restarted(compact_revision: i64) -> Rig {
 }
 
 fn created(id: i64, at: i64) -> WatchMessage {
-    WatchMessage::Created { id, revision: revision(at) }
+    WatchMessage::Created {
+        id,
+        revision: revision(at),
+    }
 }
 
 fn all() -> WatchRequest {
@@ -32,14 +41,25 @@ fn all() -> WatchRequest {
 }
 
 fn pairs(expected: &[(i64, &str)]) -> Vec<(i64, String)> {
-    expected.iter().map(|(revision, key)| (*revision, (*key).to_owned())).collect()
+    expected
+        .iter()
+        .map(|(revision, key)| (*revision, (*key).to_owned()))
+        .collect()
 }
 
 #[test]
 fn start_revision_decides_what_comes_first() {
-    const WHOLE: &[(i64, &str)] = &[(2, "a"), (3, "a"), (4, "-a"), (5, "b"), (6, "a"), (7, "c"), (8, "c")];
-    // (start revision, compact revision, first row of WHOLE that comes; none: the watcher gets the error that its start
-    // was compacted)
+    const WHOLE: &[(i64, &str)] = &[
+        (2, "a"),
+        (3, "a"),
+        (4, "-a"),
+        (5, "b"),
+        (6, "a"),
+        (7, "c"),
+        (8, "c"),
+    ];
+    // (start revision, compact revision, first row of WHOLE that comes; none: the watcher gets the
+    // error that its start was compacted)
     let rows = [
         (0, 0, Some(5)),
         (0, 4, Some(5)),
@@ -61,20 +81,35 @@ fn start_revision_decides_what_comes_first() {
             rig.settle();
             rig.store.compact(revision(compact));
             let (stream, mut messages) = rig.watch(all().starting_at(revision(start)));
-            assert_eq!(messages[0], created(0, 6), "start {start}, compacted {compact}");
+            assert_eq!(
+                messages[0],
+                created(0, 6),
+                "start {start}, compacted {compact}"
+            );
             rig.write(&[("c", Some("5"))]);
             rig.write(&[("c", Some("6"))]);
             messages.extend(rig.received(&stream));
             let expected = first.map_or(pairs(&[]), |first| pairs(&WHOLE[first..]));
-            assert_eq!(events(&messages), expected, "start {start}, compacted {compact}");
-            let lost = WatchMessage::Compacted { id: 0, compact_revision: revision(compact) };
-            assert_eq!(messages.contains(&lost), first.is_none(), "start {start}, compacted {compact}");
+            assert_eq!(
+                events(&messages),
+                expected,
+                "start {start}, compacted {compact}"
+            );
+            let lost = WatchMessage::Compacted {
+                id: 0,
+                compact_revision: revision(compact),
+            };
+            assert_eq!(
+                messages.contains(&lost),
+                first.is_none(),
+                "start {start}, compacted {compact}"
+            );
         }
     }
 }
 
-/// A member that joins begins with an empty store and then gets one from the leader. A restore may have raised the
-/// revision of that store.
+/// A member that joins begins with an empty store and then gets one from the leader. A restore may
+/// have raised the revision of that store.
 #[test]
 fn a_store_that_comes_with_revisions_without_changes_is_followed() {
     let store = TestStore::with_read_max(0);
@@ -83,14 +118,27 @@ fn a_store_that_comes_with_revisions_without_changes_is_followed() {
     store.write(&[("a", Some("1"))]);
     store.set_forward(1_000);
     rig.handle.reset();
-    assert_eq!(rig.received(&early), [WatchMessage::Compacted { id: 0, compact_revision: revision(1_002) }]);
+    assert_eq!(
+        rig.received(&early),
+        [WatchMessage::Compacted {
+            id: 0,
+            compact_revision: revision(1_002)
+        }]
+    );
     for start in [0, 1_002, 1_003] {
         let (stream, messages) = rig.watch(all().starting_at(revision(start)));
         assert_eq!(messages, [created(0, rig.revision().get())]);
         now(stream.request_progress()).unwrap();
-        let progress = WatchMessage::Progress { id: None, revision: rig.revision() };
+        let progress = WatchMessage::Progress {
+            id: None,
+            revision: rig.revision(),
+        };
         let is_due = start <= rig.revision().get();
-        assert_eq!(rig.received(&stream), if is_due { vec![progress] } else { Vec::new() }, "start {start}");
+        assert_eq!(
+            rig.received(&stream),
+            if is_due { vec![progress] } else { Vec::new() },
+            "start {start}"
+        );
     }
     let (stream, _) = rig.watch(all());
     rig.write(&[("b", Some("2"))]);
@@ -106,7 +154,11 @@ fn what_would_take_long_to_read_holds_up_no_live_watcher() {
     }
     rig.handle.reset();
     rig.engine.look_for_missed();
-    assert_eq!(rig.engine.next_missing(), None, "the watcher reads it by itself");
+    assert_eq!(
+        rig.engine.next_missing(),
+        None,
+        "the watcher reads it by itself"
+    );
     let mut due = 7;
     while let heard = rig.received(&stream)
         && !heard.is_empty()
@@ -122,12 +174,24 @@ fn what_would_take_long_to_read_holds_up_no_live_watcher() {
 #[test]
 fn a_negative_start_is_refused_before_anything_else_is_looked_at() {
     let mut rig = rig();
-    let empty = KeyRange::Span { start: Bytes::from_static(b"b"), end: Bytes::from_static(b"a") };
+    let empty = KeyRange::Span {
+        start: Bytes::from_static(b"b"),
+        end: Bytes::from_static(b"a"),
+    };
     for range in [prefix(""), empty] {
         let (_, messages) = rig.watch(WatchRequest::new(range).starting_at(revision(-1)));
         let reason = Refusal::NegativeRevision;
-        assert_eq!(messages, [WatchMessage::CreateRefused { reason, revision: revision(6) }]);
-        assert_eq!(reason.to_string(), "etcdserver: mvcc: required revision has been compacted");
+        assert_eq!(
+            messages,
+            [WatchMessage::CreateRefused {
+                reason,
+                revision: revision(6)
+            }]
+        );
+        assert_eq!(
+            reason.to_string(),
+            "etcdserver: mvcc: required revision has been compacted"
+        );
     }
 }
 
@@ -138,7 +202,13 @@ fn an_empty_range_is_refused() {
         let range = KeyRange::from_wire(Bytes::from(start), Bytes::from(end));
         let (_, messages) = rig.watch(WatchRequest::new(range));
         let reason = Refusal::EmptyRange;
-        assert_eq!(messages, [WatchMessage::CreateRefused { reason, revision: revision(6) }]);
+        assert_eq!(
+            messages,
+            [WatchMessage::CreateRefused {
+                reason,
+                revision: revision(6)
+            }]
+        );
         assert_eq!(reason.to_string(), "mvcc: watcher range is empty");
     }
 }
@@ -146,9 +216,18 @@ fn an_empty_range_is_refused() {
 #[test]
 fn an_empty_key_is_the_first_possible_one() {
     let mut rig = rig();
-    let (stream, _) = rig.watch(WatchRequest::new(KeyRange::from_wire(Bytes::new(), Bytes::new())));
-    let (from, _) = rig.watch(WatchRequest::new(KeyRange::from_wire(Bytes::new(), Bytes::from_static(&[0]))));
-    let (span, _) = rig.watch(WatchRequest::new(KeyRange::from_wire(Bytes::new(), Bytes::from_static(b"a"))));
+    let (stream, _) = rig.watch(WatchRequest::new(KeyRange::from_wire(
+        Bytes::new(),
+        Bytes::new(),
+    )));
+    let (from, _) = rig.watch(WatchRequest::new(KeyRange::from_wire(
+        Bytes::new(),
+        Bytes::from_static(&[0]),
+    )));
+    let (span, _) = rig.watch(WatchRequest::new(KeyRange::from_wire(
+        Bytes::new(),
+        Bytes::from_static(b"a"),
+    )));
     rig.write(&[("\0", Some("")), ("a", Some(""))]);
     assert_eq!(events(&rig.received(&stream)), pairs(&[(7, "\0")]));
     assert_eq!(events(&rig.received(&from)), pairs(&[(7, "\0"), (7, "a")]));
@@ -169,13 +248,47 @@ fn ids_count_up_around_those_given() {
             });
         }
     }
-    assert_eq!(ids, [Ok(0), Ok(2), Ok(-1), Ok(1), Ok(3), Ok(4), Err(Refusal::DuplicateId)]);
-    assert_eq!(Refusal::DuplicateId.to_string(), "mvcc: duplicate watch ID provided on the WatchStream");
+    assert_eq!(
+        ids,
+        [
+            Ok(0),
+            Ok(2),
+            Ok(-1),
+            Ok(1),
+            Ok(3),
+            Ok(4),
+            Err(Refusal::DuplicateId)
+        ]
+    );
+    assert_eq!(
+        Refusal::DuplicateId.to_string(),
+        "mvcc: duplicate watch ID provided on the WatchStream"
+    );
 
     now(stream.cancel(0)).unwrap();
-    assert_eq!(rig.received(&stream), [WatchMessage::Canceled { id: 0, revision: revision(6) }]);
-    assert_eq!(rig.create(&stream, all()), [created(5, 6)], "an id that was given is not given again");
-    assert_eq!(rig.create(&stream, WatchRequest { id: Some(0), ..all() }), [created(0, 6)], "unless asked for");
+    assert_eq!(
+        rig.received(&stream),
+        [WatchMessage::Canceled {
+            id: 0,
+            revision: revision(6)
+        }]
+    );
+    assert_eq!(
+        rig.create(&stream, all()),
+        [created(5, 6)],
+        "an id that was given is not given again"
+    );
+    assert_eq!(
+        rig.create(
+            &stream,
+            WatchRequest {
+                id: Some(0),
+                ..all()
+            }
+        ),
+        [created(0, 6)],
+        "unless asked for"
+    );
     let (_, messages) = rig.watch(all());
     assert_eq!(messages, [created(0, 6)], "each stream counts for itself");
 }
@@ -188,31 +301,87 @@ fn a_cancel_is_answered_once_and_ends_the_events() {
     now(stream.cancel(0)).unwrap();
     now(stream.cancel(0)).unwrap();
     now(stream.cancel(7)).unwrap();
-    assert_eq!(rig.received(&stream), [WatchMessage::Canceled { id: 0, revision: revision(6) }]);
+    assert_eq!(
+        rig.received(&stream),
+        [WatchMessage::Canceled {
+            id: 0,
+            revision: revision(6)
+        }]
+    );
     rig.write(&[("a", Some("5"))]);
     assert_eq!(rig.received(&stream), []);
-    assert_eq!((rig.handle.counters().watchers.get(), rig.handle.counters().streams.get()), (0, 1));
+    assert_eq!(
+        (
+            rig.handle.counters().watchers.get(),
+            rig.handle.counters().streams.get()
+        ),
+        (0, 1)
+    );
 }
 
 #[test]
 fn a_compacted_watcher_keeps_its_id_until_it_is_cancelled() {
     let mut rig = restarted(4);
     let (stream, messages) = rig.watch(all().starting_at(revision(2)));
-    assert_eq!(messages, [created(0, 6), WatchMessage::Compacted { id: 0, compact_revision: revision(4) }]);
+    assert_eq!(
+        messages,
+        [
+            created(0, 6),
+            WatchMessage::Compacted {
+                id: 0,
+                compact_revision: revision(4)
+            }
+        ]
+    );
 
-    let again = WatchRequest { id: Some(0), ..all() };
-    let refused = WatchMessage::CreateRefused { reason: Refusal::DuplicateId, revision: revision(6) };
+    let again = WatchRequest {
+        id: Some(0),
+        ..all()
+    };
+    let refused = WatchMessage::CreateRefused {
+        reason: Refusal::DuplicateId,
+        revision: revision(6),
+    };
     assert_eq!(rig.create(&stream, again.clone()), [refused]);
-    assert_eq!(rig.create(&stream, WatchRequest { id: Some(1), ..all() }), [created(1, 6)]);
+    assert_eq!(
+        rig.create(
+            &stream,
+            WatchRequest {
+                id: Some(1),
+                ..all()
+            }
+        ),
+        [created(1, 6)]
+    );
     now(stream.request_progress()).unwrap();
-    assert_eq!(rig.received(&stream), [], "it is not synced, and never will be");
+    assert_eq!(
+        rig.received(&stream),
+        [],
+        "it is not synced, and never will be"
+    );
     rig.write(&[("a", Some("5"))]);
-    assert_eq!(events(&rig.received(&stream)), pairs(&[(7, "a")]), "for the other one only");
+    assert_eq!(
+        events(&rig.received(&stream)),
+        pairs(&[(7, "a")]),
+        "for the other one only"
+    );
 
     now(stream.cancel(0)).unwrap();
-    assert_eq!(rig.received(&stream), [WatchMessage::Canceled { id: 0, revision: revision(7) }]);
+    assert_eq!(
+        rig.received(&stream),
+        [WatchMessage::Canceled {
+            id: 0,
+            revision: revision(7)
+        }]
+    );
     now(stream.request_progress()).unwrap();
-    assert_eq!(rig.received(&stream), [WatchMessage::Progress { id: None, revision: revision(7) }]);
+    assert_eq!(
+        rig.received(&stream),
+        [WatchMessage::Progress {
+            id: None,
+            revision: revision(7)
+        }]
+    );
     assert_eq!(rig.create(&stream, again), [created(0, 7)]);
 }
 
@@ -225,11 +394,17 @@ fn progress_on_request_is_for_synced_streams_only() {
 
     rig.create(&stream, all());
     now(stream.request_progress()).unwrap();
-    let progress = |at| WatchMessage::Progress { id: None, revision: revision(at) };
+    let progress = |at| WatchMessage::Progress {
+        id: None,
+        revision: revision(at),
+    };
     assert_eq!(rig.received(&stream), [progress(6)]);
 
     // No answer comes before the store has reached the start revision.
-    rig.create(&stream, WatchRequest::new(single("x")).starting_at(revision(8)));
+    rig.create(
+        &stream,
+        WatchRequest::new(single("x")).starting_at(revision(8)),
+    );
     for (at, answer) in [(6, vec![]), (7, vec![]), (8, vec![progress(8)])] {
         assert_eq!(rig.revision(), revision(at));
         now(stream.request_progress()).unwrap();
@@ -252,14 +427,24 @@ fn progress_on_request_waits_for_what_the_store_already_shows() {
     assert_eq!(stream.try_recv(), None);
     let messages = rig.received(&stream);
     assert_eq!(events(&messages), pairs(&[(7, "a")]));
-    assert_eq!(messages[1..], [WatchMessage::Progress { id: None, revision: revision(7) }], "one for both");
+    assert_eq!(
+        messages[1..],
+        [WatchMessage::Progress {
+            id: None,
+            revision: revision(7)
+        }],
+        "one for both"
+    );
 }
 
 #[test]
 fn progress_by_the_clock_is_for_quiet_watchers_that_want_it() {
     let mut rig = rig();
     let stream = rig.handle.open_stream(100);
-    let noted = |range| WatchRequest { progress_notify: true, ..WatchRequest::new(range) };
+    let noted = |range| WatchRequest {
+        progress_notify: true,
+        ..WatchRequest::new(range)
+    };
     rig.create(&stream, noted(single("a")));
     rig.create(&stream, noted(single("b")));
     rig.create(&stream, all());
@@ -270,7 +455,9 @@ fn progress_by_the_clock_is_for_quiet_watchers_that_want_it() {
         messages
             .into_iter()
             .filter_map(|message| match message {
-                WatchMessage::Progress { id, revision } => Some((id.expect("a watcher"), revision.get())),
+                WatchMessage::Progress { id, revision } => {
+                    Some((id.expect("a watcher"), revision.get()))
+                }
                 _ => None,
             })
             .collect::<Vec<_>>()
@@ -290,19 +477,29 @@ fn progress_by_the_clock_is_for_quiet_watchers_that_want_it() {
 fn filters_drop_events_and_empty_messages() {
     for mut rig in [rig(), restarted(0)] {
         rig.settle();
-        let filtered = |no_put, no_delete| WatchRequest { filters: Filters { no_put, no_delete }, ..all() };
+        let filtered = |no_put, no_delete| WatchRequest {
+            filters: Filters { no_put, no_delete },
+            ..all()
+        };
         let rows = [
             (filtered(true, false), pairs(&[(4, "-a"), (7, "-b")])),
-            (filtered(false, true), pairs(&[(2, "a"), (3, "a"), (5, "b"), (6, "a"), (7, "a")])),
+            (
+                filtered(false, true),
+                pairs(&[(2, "a"), (3, "a"), (5, "b"), (6, "a"), (7, "a")]),
+            ),
             (filtered(true, true), pairs(&[])),
         ];
-        let streams: Vec<_> =
-            rows.iter().map(|(request, _)| rig.watch(request.clone().starting_at(revision(1)))).collect();
+        let streams: Vec<_> = rows
+            .iter()
+            .map(|(request, _)| rig.watch(request.clone().starting_at(revision(1))))
+            .collect();
         rig.write(&[("a", Some("5")), ("b", None)]);
         for ((stream, mut messages), (request, expected)) in streams.into_iter().zip(rows) {
             messages.extend(rig.received(&stream));
             assert_eq!(events(&messages), expected, "{:?}", request.filters);
-            let has_events = messages.iter().any(|message| matches!(message, WatchMessage::Events(_)));
+            let has_events = messages
+                .iter()
+                .any(|message| matches!(message, WatchMessage::Events(_)));
             assert_eq!(has_events, !expected.is_empty());
         }
     }
@@ -313,21 +510,42 @@ fn the_version_before_comes_from_the_batch_or_from_history() {
     for compacted in [0, 2, 3] {
         let mut rig = restarted(compacted);
         let start = revision(compacted.max(1));
-        let (stream, mut messages) = rig.watch(WatchRequest { prev_kv: true, ..all() }.starting_at(start));
+        let (stream, mut messages) = rig.watch(
+            WatchRequest {
+                prev_kv: true,
+                ..all()
+            }
+            .starting_at(start),
+        );
         rig.write(&[("b", None)]);
         messages.extend(rig.received(&stream));
         let mut previous = Vec::new();
         for message in &messages {
-            let WatchMessage::Events(message) = message else { continue };
+            let WatchMessage::Events(message) = message else {
+                continue;
+            };
             assert!(message.prev_kv);
             previous.extend(message.iter().map(|event| {
-                let previous = event.previous.as_ref().map(|previous| previous.mod_revision.get());
+                let previous = event
+                    .previous
+                    .as_ref()
+                    .map(|previous| previous.mod_revision.get());
                 (event.kv.mod_revision.get(), previous)
             }));
         }
         // The version before the compact revision was compacted.
-        let whole = [(2, None), (3, Some(2)), (4, Some(3)), (5, None), (6, None), (7, Some(5))];
-        let mut expected: Vec<_> = whole.into_iter().filter(|(at, _)| *at >= compacted).collect();
+        let whole = [
+            (2, None),
+            (3, Some(2)),
+            (4, Some(3)),
+            (5, None),
+            (6, None),
+            (7, Some(5)),
+        ];
+        let mut expected: Vec<_> = whole
+            .into_iter()
+            .filter(|(at, _)| *at >= compacted)
+            .collect();
         if compacted == 3 {
             expected[0].1 = None;
         }
@@ -350,13 +568,27 @@ fn all_events_of_a_revision_come_in_one_message_with_their_revision() {
             other => panic!("{other:?}"),
         })
         .collect();
-    assert_eq!(headers, [(7, 2), (8, 2)], "live: the revision of the events");
+    assert_eq!(
+        headers,
+        [(7, 2), (8, 2)],
+        "live: the revision of the events"
+    );
 
     for mut rig in [Rig::new(&rig.store, 1), rig] {
         let (_, messages) = rig.watch(WatchRequest::new(prefix("k")).starting_at(revision(3)));
-        let [_, WatchMessage::Events(events)] = messages.as_slice() else { panic!("{messages:?}") };
-        assert_eq!(events.revision, revision(8), "behind: the revision of the store");
-        let revisions: Vec<_> = events.selections().iter().map(|part| (part.revision().get(), part.len())).collect();
+        let [_, WatchMessage::Events(events)] = messages.as_slice() else {
+            panic!("{messages:?}")
+        };
+        assert_eq!(
+            events.revision,
+            revision(8),
+            "behind: the revision of the store"
+        );
+        let revisions: Vec<_> = events
+            .selections()
+            .iter()
+            .map(|part| (part.revision().get(), part.len()))
+            .collect();
         assert_eq!(revisions, [(7, 2), (8, 2)]);
     }
 }
@@ -373,7 +605,9 @@ fn a_watcher_behind_gets_messages_of_bounded_size() {
         let (_, messages) = rig.watch(all().starting_at(revision(2)));
         assert_eq!(events(&messages).len(), 10);
         for message in &messages[1..] {
-            let WatchMessage::Events(events) = message else { panic!("{message:?}") };
+            let WatchMessage::Events(events) = message else {
+                panic!("{message:?}")
+            };
             let bytes: usize = events.iter().map(|event| event.kv.value.len()).sum();
             assert!(bytes < (1 << 20) + value.len(), "{bytes} bytes");
         }
@@ -405,21 +639,32 @@ fn a_snapshot_ends_only_those_whose_next_revision_is_gone() {
     }
     rig.store.compact(revision(8));
     rig.handle.reset();
-    assert_eq!(rig.received(&live), [WatchMessage::Compacted { id: 0, compact_revision: revision(8) }]);
+    assert_eq!(
+        rig.received(&live),
+        [WatchMessage::Compacted {
+            id: 0,
+            compact_revision: revision(8)
+        }]
+    );
     assert_eq!(events(&rig.received(&future)), pairs(&[(9, "a")]));
 }
 
 #[test]
 fn a_snapshot_without_compaction_loses_nothing() {
     let mut rig = rig();
-    let (live, _) = rig.watch(WatchRequest { prev_kv: true, ..all() });
+    let (live, _) = rig.watch(WatchRequest {
+        prev_kv: true,
+        ..all()
+    });
     rig.store.write(&[("a", Some("5"))]);
     rig.store.write(&[("b", None)]);
     rig.handle.reset();
     let messages = rig.received(&live);
     assert_eq!(events(&messages), pairs(&[(7, "a"), (8, "-b")]));
     for message in &messages {
-        let WatchMessage::Events(events) = message else { panic!("{message:?}") };
+        let WatchMessage::Events(events) = message else {
+            panic!("{message:?}")
+        };
         assert!(events.iter().all(|event| event.previous.is_some()));
     }
     rig.write(&[("a", Some("6"))]);
@@ -445,7 +690,10 @@ fn a_watcher_that_waits_for_space_is_not_overtaken() {
         rig.take_batch();
         rig.engine.take_turn();
     }
-    assert_eq!(events(&heard), pairs(&[(7, "b"), (8, "b"), (9, "a"), (10, "b"), (11, "b")]));
+    assert_eq!(
+        events(&heard),
+        pairs(&[(7, "b"), (8, "b"), (9, "a"), (10, "b"), (11, "b")])
+    );
 }
 
 #[test]
@@ -466,7 +714,14 @@ fn dropping_a_stream_forgets_all_of_it() {
     rig.write(&[("a", Some("5"))]);
     rig.settle();
     let counters = rig.handle.counters();
-    assert_eq!((counters.streams.get(), counters.watchers.get(), counters.behind.get()), (0, 0, 0));
+    assert_eq!(
+        (
+            counters.streams.get(),
+            counters.watchers.get(),
+            counters.behind.get()
+        ),
+        (0, 0, 0)
+    );
 }
 
 #[test]
@@ -521,7 +776,10 @@ fn readers_take_turns_in_the_recent_changes() {
         rig.engine.serve(1);
     }
     let are_served = streams.each_ref().map(|stream| stream.try_recv().is_some());
-    assert_eq!((are_served[3], rig.handle.counters().behind.get()), (true, 2));
+    assert_eq!(
+        (are_served[3], rig.handle.counters().behind.get()),
+        (true, 2)
+    );
 }
 
 #[test]
@@ -531,15 +789,25 @@ fn no_reader_waits_for_the_previous_versions_of_another() {
         let streams = [("a", previous[0]), ("b", previous[1])].map(|(user, prev_kv)| {
             let stream = rig.handle.open_stream(100);
             stream.set_reader(ReaderId::of_user(user));
-            now(stream.create(WatchRequest { prev_kv, ..all().starting_at(revision(5)) })).unwrap();
+            now(stream.create(WatchRequest {
+                prev_kv,
+                ..all().starting_at(revision(5))
+            }))
+            .unwrap();
             stream
         });
         rig.engine.take_turn();
         let slow = rig.engine.next_scan().unwrap();
-        assert_eq!(events(&rig.received(&streams[1])), pairs(&[(5, "b"), (6, "a")]));
+        assert_eq!(
+            events(&rig.received(&streams[1])),
+            pairs(&[(5, "b"), (6, "a")])
+        );
         now(streams[0].create(all().starting_at(revision(6)))).unwrap();
         rig.engine.take_turn();
-        assert!(rig.engine.next_scan().is_none(), "a reader has one scan at a time");
+        assert!(
+            rig.engine.next_scan().is_none(),
+            "a reader has one scan at a time"
+        );
         rig.engine.finish_scan(slow.run(&rig.store).unwrap());
         assert_eq!(events(&rig.received(&streams[0])).len(), 3);
     }
@@ -560,7 +828,10 @@ fn a_scan_with_much_work_serves_fewer_watchers_and_skips_nothing() {
     assert!(rig.scan());
     assert_eq!(rig.handle.counters().behind.get(), 2);
     for stream in &streams {
-        assert_eq!(events(&rig.received(stream)), pairs(&[(2, "a"), (3, &keys[0]), (3, &keys[1])]));
+        assert_eq!(
+            events(&rig.received(stream)),
+            pairs(&[(2, "a"), (3, &keys[0]), (3, &keys[1])])
+        );
     }
 }
 

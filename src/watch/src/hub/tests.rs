@@ -22,7 +22,12 @@ impl Running {
     fn start(store: &Arc<TestStore>) -> Self {
         let (handle, hub) = Hub::new(Arc::clone(store), HOUR, Reads::OnThreads);
         let (stop, stopping) = latest::channel(false);
-        Self { store: Arc::clone(store), handle, stop, task: tokio::spawn(hub.run(stopping)) }
+        Self {
+            store: Arc::clone(store),
+            handle,
+            stop,
+            task: tokio::spawn(hub.run(stopping)),
+        }
     }
 
     fn write(&self, key: &str, value: &str) {
@@ -40,7 +45,9 @@ async fn receive_all(stream: &WatchStream, watchers: usize, first: Revision, las
     let mut cursors: HashMap<i64, Revision> = HashMap::new();
     let mut left = watchers;
     while left > 0 {
-        let Some(WatchMessage::Events(events)) = stream.recv().await else { continue };
+        let Some(WatchMessage::Events(events)) = stream.recv().await else {
+            continue;
+        };
         let cursor = cursors.entry(events.id).or_insert(first);
         for event in events.iter() {
             assert_eq!(event.kv.mod_revision, *cursor, "watcher {}", events.id);
@@ -59,7 +66,10 @@ async fn create_many(stream: &WatchStream, count: usize, request: &WatchRequest)
     };
     let hear = async {
         for _ in 0..count {
-            assert!(matches!(stream.recv().await, Some(WatchMessage::Created { .. })));
+            assert!(matches!(
+                stream.recv().await,
+                Some(WatchMessage::Created { .. })
+            ));
         }
     };
     tokio::join!(create, hear);
@@ -70,7 +80,15 @@ async fn k14_ten_thousand_watchers_on_one_stream_get_everything() {
     const WATCHERS: usize = 10_000;
     let hub = Running::start(&TestStore::with_read_max(0));
     let stream = hub.handle.open_stream(128);
-    create_many(&stream, WATCHERS, &WatchRequest { prev_kv: true, ..WatchRequest::new(prefix("k")) }).await;
+    create_many(
+        &stream,
+        WATCHERS,
+        &WatchRequest {
+            prev_kv: true,
+            ..WatchRequest::new(prefix("k"))
+        },
+    )
+    .await;
     assert_eq!(hub.handle.counters().watchers.get(), WATCHERS as u64);
     for value in ["1", "2", "3"] {
         hub.write("k", value);
@@ -85,7 +103,8 @@ async fn k14_ten_thousand_watchers_on_one_stream_get_everything() {
 async fn a_stuck_reader_delays_no_other_and_gets_everything_in_the_end() {
     const WRITES: i64 = 5_000;
     let hub = Running::start(&TestStore::with_read_max(0));
-    let (stuck, brisk) = (hub.handle.open_stream(16), hub.handle.open_stream(16));
+    let stuck = hub.handle.open_stream(16);
+    let brisk = hub.handle.open_stream(16);
     create_many(&stuck, 8, &WatchRequest::new(prefix(""))).await;
     create_many(&brisk, 1, &WatchRequest::new(prefix(""))).await;
     for nth in 2..WRITES + 2 {
@@ -107,14 +126,20 @@ async fn a_stuck_reader_delays_no_other_and_gets_everything_in_the_end() {
 async fn what_overflows_the_hub_is_read_from_history() {
     let last = revision(3 * i64::try_from(BATCHES_MAX).unwrap());
     let hub = Running::start(&TestStore::with_read_max(700));
-    let (live, behind) = (hub.handle.open_stream(16), hub.handle.open_stream(16));
+    let live = hub.handle.open_stream(16);
+    let behind = hub.handle.open_stream(16);
     create_many(&live, 1, &WatchRequest::new(prefix(""))).await;
     // This loop never yields, so the hub does not run meanwhile.
     while hub.store.revision() < last {
         hub.write("k", "v");
     }
-    behind.create(WatchRequest::new(prefix("")).starting_at(revision(2))).await;
-    tokio::join!(receive_all(&live, 1, revision(2), last), receive_all(&behind, 1, revision(2), last));
+    behind
+        .create(WatchRequest::new(prefix("")).starting_at(revision(2)))
+        .await;
+    tokio::join!(
+        receive_all(&live, 1, revision(2), last),
+        receive_all(&behind, 1, revision(2), last)
+    );
     hub.stop().await;
 }
 
@@ -128,12 +153,16 @@ async fn reconnecting_clients_share_what_they_read() {
     let hub = Running::start(&store);
     let streams: Vec<_> = (0..STREAMS).map(|_| hub.handle.open_stream(8)).collect();
     for (nth, stream) in (0..STREAMS).zip(&streams) {
-        stream.create(WatchRequest::new(single("k")).starting_at(revision(2 + nth))).await;
+        stream
+            .create(WatchRequest::new(single("k")).starting_at(revision(2 + nth)))
+            .await;
     }
     let readers: Vec<_> = (0..STREAMS)
         .zip(streams)
         .map(|(nth, stream)| {
-            tokio::spawn(async move { receive_all(&stream, 1, revision(2 + nth), revision(3_001)).await })
+            tokio::spawn(async move {
+                receive_all(&stream, 1, revision(2 + nth), revision(3_001)).await
+            })
         })
         .collect();
     for reader in readers {
@@ -178,7 +207,10 @@ async fn a_waiting_stream_ends_with_the_hub() {
         hub.task.abort();
     };
     tokio::join!(fill, abort);
-    assert!(matches!(stream.recv().await, Some(WatchMessage::Created { .. })));
+    assert!(matches!(
+        stream.recv().await,
+        Some(WatchMessage::Created { .. })
+    ));
     assert_eq!(stream.recv().await, None);
 }
 
@@ -189,9 +221,23 @@ async fn quiet_watchers_get_their_progress_by_the_clock() {
     let (_stop, stopping) = latest::channel(false);
     tokio::spawn(hub.run(stopping));
     let stream = handle.open_stream(16);
-    stream.create(WatchRequest { progress_notify: true, ..WatchRequest::new(prefix("")) }).await;
-    assert!(matches!(stream.recv().await, Some(WatchMessage::Created { .. })));
-    assert_eq!(stream.recv().await, Some(WatchMessage::Progress { id: Some(0), revision: revision(1) }));
+    stream
+        .create(WatchRequest {
+            progress_notify: true,
+            ..WatchRequest::new(prefix(""))
+        })
+        .await;
+    assert!(matches!(
+        stream.recv().await,
+        Some(WatchMessage::Created { .. })
+    ));
+    assert_eq!(
+        stream.recv().await,
+        Some(WatchMessage::Progress {
+            id: Some(0),
+            revision: revision(1)
+        })
+    );
 }
 
 #[test]
@@ -205,7 +251,13 @@ fn requests_wait_while_their_answers_are_not_read() {
     }
     assert_eq!(accepted, 1 + 16, "one answered, a queue of requests");
     for id in 0..17 {
-        assert_eq!(rig.received(&stream), [WatchMessage::Created { id, revision: revision(1) }]);
+        assert_eq!(
+            rig.received(&stream),
+            [WatchMessage::Created {
+                id,
+                revision: revision(1)
+            }]
+        );
     }
     assert_eq!(rig.received(&stream), []);
 }
@@ -222,10 +274,17 @@ fn a_queue_is_bounded_by_bytes_too() {
     rig.settle();
     assert_eq!(rig.handle.counters().behind.get(), 1);
     let queued = std::iter::from_fn(|| stream.try_recv()).count();
-    assert!(queued <= 4, "{queued} messages of two versions of 1 MiB each");
+    assert!(
+        queued <= 4,
+        "{queued} messages of two versions of 1 MiB each"
+    );
     let mut heard = queued;
     while rig.handle.counters().behind.get() > 0 {
         heard += rig.received(&stream).len();
     }
-    assert_eq!(heard + rig.received(&stream).len(), 20, "a message of its own for each that is as large");
+    assert_eq!(
+        heard + rig.received(&stream).len(),
+        20,
+        "a message of its own for each that is as large"
+    );
 }

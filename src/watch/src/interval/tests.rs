@@ -6,7 +6,11 @@ use super::*;
 
 /// Keys of few letters, so that ranges overlap, nest and coincide.
 fn key() -> impl Strategy<Value = Bytes> {
-    prop::collection::vec(prop::sample::select(vec![0u8, b'a', b'b', b'c', 0xff]), 1..4).prop_map(Bytes::from)
+    prop::collection::vec(
+        prop::sample::select(vec![0u8, b'a', b'b', b'c', 0xff]),
+        1..4,
+    )
+    .prop_map(Bytes::from)
 }
 
 fn range() -> impl Strategy<Value = KeyRange> {
@@ -15,7 +19,10 @@ fn range() -> impl Strategy<Value = KeyRange> {
         key().prop_map(KeyRange::From),
         (key(), key())
             .prop_filter("not empty", |(a, b)| a != b)
-            .prop_map(|(a, b)| KeyRange::Span { start: a.clone().min(b.clone()), end: a.max(b) }),
+            .prop_map(|(a, b)| KeyRange::Span {
+                start: a.clone().min(b.clone()),
+                end: a.max(b)
+            }),
     ]
 }
 
@@ -39,8 +46,11 @@ fn found<V: Copy + Ord>(index: &IntervalIndex<V>, key: &[u8]) -> Vec<V> {
 
 /// Checks the order, the priorities and the marks of a subtree. Returns its height.
 fn check_subtree(index: &IntervalIndex<usize>, root: u32) -> usize {
-    let Some(node) = index.nodes.get(root as usize) else { return 0 };
-    let (mut farthest, mut height) = (node.end.clone(), 0);
+    let Some(node) = index.nodes.get(root as usize) else {
+        return 0;
+    };
+    let mut farthest = node.end.clone();
+    let mut height = 0;
     for (child, order) in [(node.left, Ordering::Less), (node.right, Ordering::Greater)] {
         if child == NIL {
             continue;
@@ -48,7 +58,9 @@ fn check_subtree(index: &IntervalIndex<usize>, root: u32) -> usize {
         assert_eq!(index.compare_nodes(child, root), order);
         assert!(index.nodes[child as usize].priority <= node.priority);
         height = height.max(check_subtree(index, child));
-        let end = index.nodes[index.nodes[child as usize].farthest as usize].end.clone();
+        let end = index.nodes[index.nodes[child as usize].farthest as usize]
+            .end
+            .clone();
         if compare_ends(end.as_ref(), farthest.as_ref()) == Ordering::Greater {
             farthest = end;
         }
@@ -120,5 +132,8 @@ fn the_priorities_of_one_index_do_not_make_a_chain_of_another() {
     starts.sort_unstable();
     let mut visited = Vec::new();
     index.visit(b"~", |value| visited.push(value));
-    assert!(visited.iter().eq(starts.iter().map(|(_, nth)| nth)), "the order of the ranges, in any shape");
+    assert!(
+        visited.iter().eq(starts.iter().map(|(_, nth)| nth)),
+        "the order of the ranges, in any shape"
+    );
 }

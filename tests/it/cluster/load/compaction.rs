@@ -18,12 +18,20 @@ pub(super) async fn compact(shared: Arc<Shared>) -> Recorded {
     let mut client = Client::new(&shared.urls, 0, Habit::Roams, shared.clock);
     while !shared.is_over() {
         shared.pause(EVERY_MS).await;
-        let reached = shared.reached.iter().map(|reached| reached.load(Ordering::Relaxed)).min().unwrap_or(0);
+        let reached = shared
+            .reached
+            .iter()
+            .map(|reached| reached.load(Ordering::Relaxed))
+            .min()
+            .unwrap_or(0);
         let revision = reached - KEEP;
         if revision > shared.compacted.load(Ordering::Relaxed) {
             shared.compacted.store(revision, Ordering::Relaxed);
             let mut kv = KvClient::new(client.channel());
-            let compacted = kv.compact(CompactionRequest { revision, physical: false });
+            let compacted = kv.compact(CompactionRequest {
+                revision,
+                physical: false,
+            });
             if !matches!(tokio::time::timeout(TIMEOUT, compacted).await, Ok(Ok(_))) {
                 client.turn_away();
             }

@@ -1,4 +1,5 @@
-//! Clients with leases. They attach keys to a lease and renew it a few times. Then they revoke it or let it expire.
+//! Clients with leases. They attach keys to a lease and renew it a few times. Then they revoke it
+//! or let it expire.
 
 use std::sync::Arc;
 
@@ -27,7 +28,11 @@ struct Holder {
 pub(super) async fn hold(shared: Arc<Shared>, number: usize, seed: u64) -> Recorded {
     let mut rng = Rng(seed.wrapping_add(100 + number as u64));
     let client = Client::new(&shared.urls, number, Habit::Roams, shared.clock);
-    let mut holder = Holder { shared: shared.clone(), client, recorded: Recorded::default() };
+    let mut holder = Holder {
+        shared: shared.clone(),
+        client,
+        recorded: Recorded::default(),
+    };
     let stride = 1_000_000;
     for count in 1.. {
         if shared.is_over() {
@@ -42,17 +47,26 @@ pub(super) async fn hold(shared: Arc<Shared>, number: usize, seed: u64) -> Recor
 impl Holder {
     /// Grants and renews one lease, until it is revoked or left to expire.
     async fn live(&mut self, lease: i64, rng: &mut Rng) {
-        if !matches!(self.ask(lease, LeaseCall::Grant).await, LeaseOutcome::Alive(_)) {
+        if !matches!(
+            self.ask(lease, LeaseCall::Grant).await,
+            LeaseOutcome::Alive(_)
+        ) {
             return self.shared.pause(50).await;
         }
         for key in 0..2 {
-            let (key, value) = (format!("leased/{lease}/{key}"), self.shared.value());
-            let record = self.client.ask(Request::one(Op::Put { key, value, lease })).await;
+            let key = format!("leased/{lease}/{key}");
+            let value = self.shared.value();
+            let record = self
+                .client
+                .ask(Request::one(Op::Put { key, value, lease }))
+                .await;
             self.recorded.records.push(record);
         }
         for _ in 0..rng.below(6) {
             self.shared.pause(300 + rng.below(400)).await;
-            if self.ask(lease, LeaseCall::KeepAlive).await == LeaseOutcome::Gone || self.shared.is_over() {
+            if self.ask(lease, LeaseCall::KeepAlive).await == LeaseOutcome::Gone
+                || self.shared.is_over()
+            {
                 return;
             }
         }
@@ -74,7 +88,13 @@ impl Holder {
             }
         };
         let returned = self.shared.clock.now();
-        self.recorded.leases.push(LeaseRecord { called, returned, lease, call, outcome });
+        self.recorded.leases.push(LeaseRecord {
+            called,
+            returned,
+            lease,
+            call,
+            outcome,
+        });
         outcome
     }
 
@@ -82,19 +102,36 @@ impl Holder {
         let mut leases = LeaseClient::new(self.client.channel());
         let ttl = match call {
             LeaseCall::Grant => {
-                leases.lease_grant(LeaseGrantRequest { ttl: TTL_SECONDS, id: lease }).await?.into_inner().ttl
+                leases
+                    .lease_grant(LeaseGrantRequest {
+                        ttl: TTL_SECONDS,
+                        id: lease,
+                    })
+                    .await?
+                    .into_inner()
+                    .ttl
             }
             LeaseCall::KeepAlive => {
                 let once = tokio_stream::once(LeaseKeepAliveRequest { id: lease });
                 let mut answers = leases.lease_keep_alive(once).await?.into_inner();
-                answers.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?.ttl
+                answers
+                    .message()
+                    .await?
+                    .ok_or_else(|| Status::unavailable("the stream has ended"))?
+                    .ttl
             }
             LeaseCall::Revoke => {
-                leases.lease_revoke(LeaseRevokeRequest { id: lease }).await?;
+                leases
+                    .lease_revoke(LeaseRevokeRequest { id: lease })
+                    .await?;
                 0
             }
         };
-        Ok(if ttl > 0 { LeaseOutcome::Alive(micros(ttl)) } else { LeaseOutcome::Gone })
+        Ok(if ttl > 0 {
+            LeaseOutcome::Alive(micros(ttl))
+        } else {
+            LeaseOutcome::Gone
+        })
     }
 }
 

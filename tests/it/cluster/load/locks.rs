@@ -1,5 +1,6 @@
-//! Locks and an election over REST. Sessions wait for a lock or for leadership, and write the guarded key with their token. Then they release the
-//! lock, or become silent and must assume its loss.
+//! Locks and an election over REST. Sessions wait for a lock or for leadership, and write the
+//! guarded key with their token. Then they release the lock, or become silent and must assume its
+//! loss.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,9 +38,14 @@ fn path_of(lock: &str, session: &str) -> String {
     }
 }
 
-/// Returns the body of a claim. A claim on a lock keeps its place when the wait ends only if the body says so. A candidate always does.
+/// Returns the body of a claim. A claim on a lock keeps its place when the wait ends only if the
+/// body says so. A candidate always does.
 fn claim_body(lock: &str) -> &'static str {
-    if lock == ELECTION { r#"{"wait":"500ms"}"# } else { r#"{"wait":"500ms","keep_place":true}"# }
+    if lock == ELECTION {
+        r#"{"wait":"500ms"}"#
+    } else {
+        r#"{"wait":"500ms","keep_place":true}"#
+    }
 }
 
 /// Timeout of a REST request, in addition to its own wait.
@@ -61,7 +67,8 @@ struct Locker {
 /// A session with the client's deadline for it.
 struct Session {
     id: String,
-    /// Time after which the client must assume the loss of the session. It begins when the client sends the last answered keepalive.
+    /// Time after which the client must assume the loss of the session. It begins when the client
+    /// sends the last answered keepalive.
     lasts: Instant,
     until: Instant,
 }
@@ -69,7 +76,12 @@ struct Session {
 pub(super) async fn take_turns(shared: Arc<Shared>, number: usize, seed: u64) -> Recorded {
     let rng = Rng(seed.wrapping_add(200 + number as u64));
     let client = Client::new(&shared.urls, number, Habit::Roams, shared.clock);
-    let mut locker = Locker { shared: shared.clone(), client, recorded: Recorded::default(), rng };
+    let mut locker = Locker {
+        shared: shared.clone(),
+        client,
+        recorded: Recorded::default(),
+        rng,
+    };
     while !shared.is_over() {
         if locker.turn().await.is_none() {
             shared.pause(50).await;
@@ -87,36 +99,64 @@ impl Locker {
         let (token, revision) = self.acquire(&path, claim_body(lock), &mut session).await?;
         let from = self.shared.clock.now();
         if session.until <= from {
-            // The answer came after the session's deadline, so another client may hold the lock by now.
+            // The answer came after the session's deadline, so another client may hold the lock by
+            // now.
             return None;
         }
         self.write_guarded(lock, &session.id, token).await;
         let falls_silent = self.rng.below(8) == 0;
-        let until = if falls_silent { session.until } else { session.until.min(self.release(&path, token).await) };
+        let until = if falls_silent {
+            session.until
+        } else {
+            session.until.min(self.release(&path, token).await)
+        };
         let prefix = prefix_of(lock);
         let key = format!("{prefix}{}", session.id);
-        self.recorded.holds.push(Hold { prefix, key, token, from, revision, until: until.max(from) });
+        self.recorded.holds.push(Hold {
+            prefix,
+            key,
+            token,
+            from,
+            revision,
+            until: until.max(from),
+        });
         Some(())
     }
 
     async fn open(&mut self) -> Option<Session> {
         let called = self.shared.clock.now();
-        let reply = self.call("POST", "/v1/sessions", "", r#"{"ttl":"3s"}"#).await?;
+        let reply = self
+            .call("POST", "/v1/sessions", "", r#"{"ttl":"3s"}"#)
+            .await?;
         let id = reply.body["id"].as_str()?.to_owned();
         let lasts = http::micros(&reply.body["client_deadline"])?;
-        Some(Session { id, lasts, until: called + lasts })
+        Some(Session {
+            id,
+            lasts,
+            until: called + lasts,
+        })
     }
 
-    /// Waits in the queue until the session holds the lock. Returns the token and the revision of the answer.
-    async fn acquire(&mut self, path: &str, body: &str, session: &mut Session) -> Option<(Revision, Revision)> {
+    /// Waits in the queue until the session holds the lock. Returns the token and the revision of
+    /// the answer.
+    async fn acquire(
+        &mut self,
+        path: &str,
+        body: &str,
+        session: &mut Session,
+    ) -> Option<(Revision, Revision)> {
         while !self.shared.is_over() {
             match self.call("PUT", path, "", body).await {
-                Some(Reply { status: 200 | 201, body }) => {
+                Some(Reply {
+                    status: 200 | 201,
+                    body,
+                }) => {
                     return Some((body["token"].as_i64()?, body["revision"].as_i64()?));
                 }
                 Some(Reply { status: 202, .. }) => {}
                 Some(_) => return None,
-                // The outcome is unknown. The repeated request at another member finds the claim or creates it.
+                // The outcome is unknown. The repeated request at another member finds the claim or
+                // creates it.
                 None => {}
             }
             let called = self.shared.clock.now();
@@ -137,7 +177,11 @@ impl Locker {
             let value = format!("{token}:{}", self.shared.value());
             let request = Request {
                 tests: vec![Test::Created(claim.clone(), token)],
-                ..Request::one(Op::Put { key: guarded(lock), value, lease: 0 })
+                ..Request::one(Op::Put {
+                    key: guarded(lock),
+                    value,
+                    lease: 0,
+                })
             };
             let record = self.client.ask(request).await;
             self.recorded.records.push(record);
@@ -149,17 +193,23 @@ impl Locker {
     async fn release(&mut self, path: &str, token: Revision) -> Instant {
         let asked = self.shared.clock.now();
         for _ in 0..self.shared.urls.len() {
-            if self.call("DELETE", path, &format!("If-Match: \"{token}\"\r\n"), "").await.is_some() {
+            if self
+                .call("DELETE", path, &format!("If-Match: \"{token}\"\r\n"), "")
+                .await
+                .is_some()
+            {
                 break;
             }
         }
         asked
     }
 
-    /// Sends a REST request to the member in use. Returns none if the member did not answer or could not execute the request.
+    /// Sends a REST request to the member in use. Returns none if the member did not answer or
+    /// could not execute the request.
     async fn call(&mut self, method: &str, path: &str, headers: &str, body: &str) -> Option<Reply> {
         let base = &self.shared.urls[self.client.member()];
-        let answered = tokio::time::timeout(TIMEOUT, http::request(base, method, path, headers, body)).await;
+        let answered =
+            tokio::time::timeout(TIMEOUT, http::request(base, method, path, headers, body)).await;
         match answered {
             Ok(Ok(reply)) if reply.status < 500 && reply.status != 429 => Some(reply),
             Ok(Ok(_) | Err(_)) | Err(_) => {

@@ -14,7 +14,9 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::checker::history::{History, Hold, Instant, LeaseRecord, Outcome, Record, Request, Revision, WatchRecord};
+use crate::checker::history::{
+    History, Hold, Instant, LeaseRecord, Outcome, Record, Request, Revision, WatchRecord,
+};
 
 use super::client::{Client, Clock, Habit};
 use super::program::Program;
@@ -98,14 +100,23 @@ impl Load {
             over: watch::Sender::new(false),
             end: watch::Sender::new(Revision::MAX),
         });
-        let (mut clients, mut watchers) = (JoinSet::new(), JoinSet::new());
+        let mut clients = JoinSet::new();
+        let mut watchers = JoinSet::new();
         for number in 0..WRITERS {
-            let habit = if number % 2 == 0 { Habit::Stays } else { Habit::Roams };
+            let habit = if number % 2 == 0 {
+                Habit::Stays
+            } else {
+                Habit::Roams
+            };
             clients.spawn(writers::write(shared.clone(), number, habit, seed));
         }
         for number in 0..WATCHERS {
             watchers.spawn(watchers::watch(shared.clone(), number, ""));
-            watchers.spawn(watchers::watch(shared.clone(), number + WATCHERS, WATCHED_PREFIX));
+            watchers.spawn(watchers::watch(
+                shared.clone(),
+                number + WATCHERS,
+                WATCHED_PREFIX,
+            ));
         }
         for number in 0..LEASE_HOLDERS {
             clients.spawn(leases::hold(shared.clone(), number, seed));
@@ -118,7 +129,12 @@ impl Load {
         clients.spawn(retries::insist(shared.clone()));
         clients.spawn(probes::probe(shared.clone()));
         clients.spawn(compaction::compact(shared.clone()));
-        Self { shared, clients, watchers, flood: Vec::new() }
+        Self {
+            shared,
+            clients,
+            watchers,
+            flood: Vec::new(),
+        }
     }
 
     /// Returns the time since the beginning of the history.
@@ -130,7 +146,10 @@ impl Load {
     pub(crate) async fn progress(&self, writes: u64) {
         let mut answered = self.shared.answered.subscribe();
         let enough = *answered.borrow() + writes;
-        answered.wait_for(|answered| *answered >= enough).await.expect("the sender is ours");
+        answered
+            .wait_for(|answered| *answered >= enough)
+            .await
+            .expect("the sender is ours");
     }
 
     /// Writes many keys, as fast as the members answer.
@@ -143,13 +162,21 @@ impl Load {
         self.flood.extend(probes::flood_large(&self.shared).await);
     }
 
-    /// Ends all clients. Watchers end last, after they have received all events. Returns the history.
+    /// Ends all clients. Watchers end last, after they have received all events. Returns the
+    /// history.
     pub(crate) async fn finish(mut self) -> History {
         self.shared.over.send_replace(true);
         let mut history = History {
             records: std::mem::take(&mut self.flood),
-            guarded: locks::GUARDED.iter().map(|lock| locks::guarded(lock)).collect(),
-            unrecorded: locks::PREFIXES.into_iter().chain([locks::SESSIONS]).map(str::to_owned).collect(),
+            guarded: locks::GUARDED
+                .iter()
+                .map(|lock| locks::guarded(lock))
+                .collect(),
+            unrecorded: locks::PREFIXES
+                .into_iter()
+                .chain([locks::SESSIONS])
+                .map(str::to_owned)
+                .collect(),
             ..History::default()
         };
         while let Some(client) = self.clients.join_next().await {

@@ -1,5 +1,5 @@
-//! Probes: one small write every few milliseconds, to each member by turns, whether earlier ones are answered or not. They show how long the cluster
-//! accepted no writes.
+//! Probes: one small write every few milliseconds, to each member by turns, whether earlier ones
+//! are answered or not. They show how long the cluster accepted no writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,12 @@ pub(super) async fn probe(shared: Arc<Shared>) -> Recorded {
     let mut recorded = Recorded::default();
     let mut clients: Vec<Client> = Vec::new();
     for number in 0..shared.urls.len() {
-        clients.push(Client::new(&shared.urls, number, Habit::Stays, shared.clock));
+        clients.push(Client::new(
+            &shared.urls,
+            number,
+            Habit::Stays,
+            shared.clock,
+        ));
     }
     let mut probes = JoinSet::new();
     let mut ticks = tokio::time::interval(EVERY);
@@ -53,9 +58,11 @@ pub(super) async fn probe(shared: Arc<Shared>) -> Recorded {
             }
             record
         });
-        while let Some(done) =
-            if probes.len() < IN_FLIGHT_MAX { probes.try_join_next() } else { probes.join_next().await }
-        {
+        while let Some(done) = if probes.len() < IN_FLIGHT_MAX {
+            probes.try_join_next()
+        } else {
+            probes.join_next().await
+        } {
             recorded.records.push(done.expect("a probe does not panic"));
         }
     }
@@ -74,7 +81,9 @@ pub(super) async fn flood(shared: &Arc<Shared>, writes: u64) -> Vec<Record> {
         let mut client = Client::new(&shared.urls, at, Habit::Roams, shared.clock);
         writers.spawn(async move {
             let mut records = Vec::new();
-            for count in (number..writes).step_by(usize::try_from(FLOOD_WIDTH).expect("a small number")) {
+            for count in
+                (number..writes).step_by(usize::try_from(FLOOD_WIDTH).expect("a small number"))
+            {
                 let key = format!("flood/{}", count % FLOOD_KEYS);
                 records.push(client.ask(Request::one(put(&key, shared.value()))).await);
             }
@@ -90,7 +99,11 @@ pub(super) async fn flood_large(shared: &Arc<Shared>) -> Vec<Record> {
     let mut records = Vec::new();
     for count in 0..LARGE_VALUES {
         let value = shared.value() + &"-".repeat(LARGE_BYTES);
-        records.push(client.ask(Request::one(put(&format!("large/{count}"), value))).await);
+        records.push(
+            client
+                .ask(Request::one(put(&format!("large/{count}"), value)))
+                .await,
+        );
     }
     records
 }

@@ -1,5 +1,5 @@
-//! A client that repeats each write at the next member until it is answered. The time of such a write shows how long a
-//! client with retries waits during a failure.
+//! A client that repeats each write at the next member until it is answered. The time of such a
+//! write shows how long a client with retries waits during a failure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,10 +42,25 @@ pub(super) async fn insist(shared: Arc<Shared>) -> Recorded {
 pub(crate) fn longest(history: &History) -> Duration {
     let mut times: BTreeMap<&str, (Instant, Instant)> = BTreeMap::new();
     for record in &history.records {
-        let Some(Op::Put { key, .. }) = record.request.then.first() else { continue };
-        let Some((write, _)) = key.strip_prefix(PREFIX).and_then(|rest| rest.split_once('/')) else { continue };
-        let time = times.entry(write).or_insert((record.called, record.returned));
+        let Some(Op::Put { key, .. }) = record.request.then.first() else {
+            continue;
+        };
+        let Some((write, _)) = key
+            .strip_prefix(PREFIX)
+            .and_then(|rest| rest.split_once('/'))
+        else {
+            continue;
+        };
+        let time = times
+            .entry(write)
+            .or_insert((record.called, record.returned));
         *time = (time.0.min(record.called), time.1.max(record.returned));
     }
-    Duration::from_micros(times.values().map(|(called, returned)| returned - called).max().unwrap_or(u64::MAX))
+    Duration::from_micros(
+        times
+            .values()
+            .map(|(called, returned)| returned - called)
+            .max()
+            .unwrap_or(u64::MAX),
+    )
 }

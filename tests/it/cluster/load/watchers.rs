@@ -1,4 +1,5 @@
-//! Watchers. After each failure, a watcher continues at the next member with the revision after its last one.
+//! Watchers. After each failure, a watcher continues at the next member with the revision after its
+//! last one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -6,7 +7,8 @@ use std::time::Duration;
 
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::{
-    WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse, watch_request::RequestUnion,
+    WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
+    watch_request::RequestUnion,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -19,7 +21,8 @@ use super::super::convert::{event, prefix_end, prefix_start};
 use super::super::program::Program;
 use super::{Recorded, Shared};
 
-/// Time without a message after which a watcher changes to another member. Probes write all the time.
+/// Time without a message after which a watcher changes to another member. Probes write all the
+/// time.
 const SILENCE: Duration = Duration::from_millis(1500);
 
 /// Interval between requests for progress.
@@ -38,9 +41,18 @@ struct Watcher {
 
 pub(super) async fn watch(shared: Arc<Shared>, number: usize, prefix: &str) -> Recorded {
     let mut client = Client::new(&shared.urls, number, Habit::Roams, shared.clock);
-    let record =
-        WatchRecord { name: format!("watcher {number}"), prefix: prefix.to_owned(), start: 1, deliveries: Vec::new() };
-    let mut watcher = Watcher { shared, number, record, reached: 0 };
+    let record = WatchRecord {
+        name: format!("watcher {number}"),
+        prefix: prefix.to_owned(),
+        start: 1,
+        deliveries: Vec::new(),
+    };
+    let mut watcher = Watcher {
+        shared,
+        number,
+        record,
+        reached: 0,
+    };
     while !watcher.is_done() {
         if let Some((requests, stream)) = watcher.open(&client).await {
             watcher.follow(&requests, stream, client.member()).await;
@@ -49,7 +61,10 @@ pub(super) async fn watch(shared: Arc<Shared>, number: usize, prefix: &str) -> R
         // Without this pause, a member that refuses at once would get too many requests.
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    Recorded { watch: Some(watcher.record), ..Recorded::default() }
+    Recorded {
+        watch: Some(watcher.record),
+        ..Recorded::default()
+    }
 }
 
 impl Watcher {
@@ -57,7 +72,10 @@ impl Watcher {
         self.reached >= *self.shared.end.borrow()
     }
 
-    async fn open(&self, client: &Client) -> Option<(mpsc::Sender<WatchRequest>, Streaming<WatchResponse>)> {
+    async fn open(
+        &self,
+        client: &Client,
+    ) -> Option<(mpsc::Sender<WatchRequest>, Streaming<WatchResponse>)> {
         let (requests, receiver) = mpsc::channel(4);
         let create = WatchCreateRequest {
             key: prefix_start(&self.record.prefix),
@@ -66,7 +84,11 @@ impl Watcher {
             prev_kv: true,
             ..WatchCreateRequest::default()
         };
-        requests.try_send(WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }).ok()?;
+        requests
+            .try_send(WatchRequest {
+                request_union: Some(RequestUnion::CreateRequest(create)),
+            })
+            .ok()?;
         let mut watches = WatchClient::new(client.channel()).max_decoding_message_size(usize::MAX);
         let opened = watches.watch(ReceiverStream::new(receiver));
         let stream = tokio::time::timeout(SILENCE, opened).await.ok()?.ok()?;
@@ -101,7 +123,10 @@ impl Watcher {
                 self.number, self.reached
             );
             if response.canceled {
-                eprintln!("watcher {} was cancelled by member {member}: {reason:?}", self.number);
+                eprintln!(
+                    "watcher {} was cancelled by member {member}: {reason:?}",
+                    self.number
+                );
                 return;
             }
             if self.take(response) {
@@ -118,10 +143,15 @@ impl Watcher {
         }
         let progress = notice.then(|| response.header.map_or(0, |header| header.revision));
         let events: Vec<_> = response.events.into_iter().map(event).collect();
-        let (before, last) = (self.reached, events.last().map(|event| event.revision));
+        let before = self.reached;
+        let last = events.last().map(|event| event.revision);
         self.reached = before.max(last.unwrap_or(0)).max(progress.unwrap_or(0));
         self.shared.reached[self.number].store(self.reached, Ordering::Relaxed);
-        self.record.deliveries.push(Delivery { at: self.shared.clock.now(), progress, events });
+        self.record.deliveries.push(Delivery {
+            at: self.shared.clock.now(),
+            progress,
+            events,
+        });
         self.reached > before
     }
 }

@@ -1,4 +1,5 @@
-//! Writers. They send puts, both kinds of reads, compare-and-swap, deletions and transactions on a few keys at a time.
+//! Writers. They send puts, both kinds of reads, compare-and-swap, deletions and transactions on a
+//! few keys at a time.
 
 use std::sync::Arc;
 
@@ -11,10 +12,12 @@ use super::{Recorded, Shared};
 /// Number of keys in use at a time.
 const SLOTS: u64 = 6;
 
-/// Number of values after which writers change to new keys. The search for an order of one key's operations needs short histories.
+/// Number of values after which writers change to new keys. The search for an order of one key's
+/// operations needs short histories.
 const VALUES_A_GENERATION: u64 = 400;
 
-/// Longest pause between two requests of a writer, in milliseconds. It leaves two cores enough time for members and clients.
+/// Longest pause between two requests of a writer, in milliseconds. It leaves two cores enough time
+/// for members and clients.
 const PAUSE_MS: u64 = 16;
 
 pub(super) async fn write(shared: Arc<Shared>, number: usize, habit: Habit, seed: u64) -> Recorded {
@@ -31,31 +34,54 @@ pub(super) async fn write(shared: Arc<Shared>, number: usize, habit: Habit, seed
         }
         let failed = !matches!(record.outcome, Outcome::Answered(_));
         recorded.records.push(record);
-        shared.pause(rng.below(PAUSE_MS) + if failed { 50 } else { 0 }).await;
+        shared
+            .pause(rng.below(PAUSE_MS) + if failed { 50 } else { 0 })
+            .await;
     }
     recorded
 }
 
 fn choose(shared: &Shared, rng: &mut Rng, seen: Option<&KeyValue>) -> Request {
     let value = shared.value();
-    let generation = value[1..].parse::<u64>().expect("a number after the letter") / VALUES_A_GENERATION;
+    let generation = value[1..]
+        .parse::<u64>()
+        .expect("a number after the letter")
+        / VALUES_A_GENERATION;
     let key = |slot: u64| format!("k{slot}-{generation}");
-    let (slot, other) = (rng.below(SLOTS), rng.below(SLOTS - 1));
+    let slot = rng.below(SLOTS);
+    let other = rng.below(SLOTS - 1);
     let other = if other >= slot { other + 1 } else { other };
     match rng.below(100) {
         0..35 => Request::one(put(&key(slot), value)),
         35..58 => Request::one(Op::Get(key(slot))),
-        58..66 => Request { consistency: Consistency::Serializable, ..Request::one(Op::Get(key(slot))) },
+        58..66 => Request {
+            consistency: Consistency::Serializable,
+            ..Request::one(Op::Get(key(slot)))
+        },
         66..78 => {
-            let Some(seen) = seen else { return Request::one(put(&key(slot), value)) };
+            let Some(seen) = seen else {
+                return Request::one(put(&key(slot), value));
+            };
             let then = vec![put(&seen.key, value)];
             let tests = vec![Test::Value(seen.key.clone(), seen.value.clone())];
-            Request { tests, then, otherwise: vec![Op::Get(seen.key.clone())], consistency: Consistency::Linearizable }
+            Request {
+                tests,
+                then,
+                otherwise: vec![Op::Get(seen.key.clone())],
+                consistency: Consistency::Linearizable,
+            }
         }
         78..86 => Request::one(Op::Delete(key(slot))),
         86..95 => {
-            let then = vec![put(&key(slot), value), Op::Delete(key(other)), Op::List("leased/".into())];
-            Request { then, ..Request::one(Op::Get(key(slot))) }
+            let then = vec![
+                put(&key(slot), value),
+                Op::Delete(key(other)),
+                Op::List("leased/".into()),
+            ];
+            Request {
+                then,
+                ..Request::one(Op::Get(key(slot)))
+            }
         }
         _ => Request::one(Op::List(format!("k{slot}-"))),
     }
@@ -63,7 +89,11 @@ fn choose(shared: &Shared, rng: &mut Rng, seen: Option<&KeyValue>) -> Request {
 
 /// Returns a put without a lease.
 pub(super) fn put(key: &str, value: String) -> Op {
-    Op::Put { key: key.to_owned(), value, lease: 0 }
+    Op::Put {
+        key: key.to_owned(),
+        value,
+        lease: 0,
+    }
 }
 
 /// Returns a key from an answer.

@@ -1,4 +1,5 @@
-//! A contender. It takes the lock in the way of its kind of client, and writes the guarded key. Then it releases the lock, or dies and starts again.
+//! A contender. It takes the lock in the way of its kind of client, and writes the guarded key.
+//! Then it releases the lock, or dies and starts again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,8 @@ pub(super) struct Contender {
     sort: Sort,
     client: Client,
     rng: Rng,
-    /// The session stays the same for several holds. So effects of an earlier request can meet a later claim with the same key.
+    /// The session stays the same for several holds. So effects of an earlier request can meet a
+    /// later claim with the same key.
     session: Option<Session>,
 }
 
@@ -43,7 +45,8 @@ pub(super) struct Contender {
 #[derive(Clone, Copy)]
 struct Session {
     lease: i64,
-    /// Time after which the client must assume the loss of the lease. It begins when the client sends the last answered renewal.
+    /// Time after which the client must assume the loss of the lease. It begins when the client
+    /// sends the last answered renewal.
     lasts: Instant,
     until: Instant,
 }
@@ -57,12 +60,19 @@ enum Grip {
 impl Contender {
     pub(super) fn new(contest: Arc<Contest>, sort: Sort, number: usize) -> Self {
         let client = Client::new(&contest.urls, number, Habit::Roams, contest.clock);
-        Self { contest, sort, client, rng: Rng(number as u64), session: None }
+        Self {
+            contest,
+            sort,
+            client,
+            rng: Rng(number as u64),
+            session: None,
+        }
     }
 
     /// Takes the lock repeatedly until the end of the test. Returns all holds.
     pub(super) async fn contend(mut self) -> Vec<Hold> {
-        let (contest, mut holds) = (self.contest.clone(), Vec::new());
+        let contest = self.contest.clone();
+        let mut holds = Vec::new();
         let mut over = contest.over.subscribe();
         while !*contest.over.borrow() {
             let held = tokio::select! {
@@ -83,16 +93,22 @@ impl Contender {
             Sort::Rest => (Grip::Session, self.claim().await?),
             Sort::V3Lock => (Grip::Session, self.lock().await?),
             Sort::Etcdctl | Sort::Go => {
-                let (holder, key) = Holder::run(self.contest.programs.command(self.sort, &self.contest.urls)).await?;
+                let (holder, key) =
+                    Holder::run(self.contest.programs.command(self.sort, &self.contest.urls))
+                        .await?;
                 (Grip::Program(holder), key)
             }
         };
         let (from, revision, token) = self.token(&key).await?;
         let wrote = self.write_guarded(&key, token).await?;
         let sort = self.sort;
-        let dies = self.contest.doomed.send_if_modified(|doomed| doomed.remove(&sort));
+        let dies = self
+            .contest
+            .doomed
+            .send_if_modified(|doomed| doomed.remove(&sort));
         let until = match (grip, dies) {
-            // These programs do not report how long they assume that they hold. They certainly held until their last successful write.
+            // These programs do not report how long they assume that they hold. They certainly held
+            // until their last successful write.
             (Grip::Program(holder), false) => {
                 holder.release().await;
                 wrote
@@ -102,14 +118,25 @@ impl Contender {
             (Grip::Session, false) => self.session?.until.min(self.release(&key, token).await),
         };
         self.contest.held.send_modify(|held| held.push(sort));
-        Some(Hold { prefix: CLAIMS.into(), key, token, from, revision, until: until.max(from) })
+        Some(Hold {
+            prefix: CLAIMS.into(),
+            key,
+            token,
+            from,
+            revision,
+            until: until.max(from),
+        })
     }
 
     /// Claims the lock over REST, and waits in the queue.
     async fn claim(&mut self) -> Option<String> {
         loop {
             let lease = self.session().await?.lease;
-            match self.call("PUT", &format!("{PATH}/{lease:x}"), "", WAITS).await?.status {
+            match self
+                .call("PUT", &format!("{PATH}/{lease:x}"), "", WAITS)
+                .await?
+                .status
+            {
                 200 | 201 => return Some(format!("{CLAIMS}{lease:x}")),
                 202 => {}
                 _ => return None,
@@ -117,11 +144,19 @@ impl Contender {
         }
     }
 
-    /// Requests the lock from v3lock. Now and then it gives up and changes to another member, and the first member learns of that only later.
+    /// Requests the lock from v3lock. Now and then it gives up and changes to another member, and
+    /// the first member learns of that only later.
     async fn lock(&mut self) -> Option<String> {
         let lease = self.session().await?.lease;
         let mut service = LockClient::new(self.client.channel());
-        let mut asked = Box::pin(async move { service.lock(LockRequest { name: LOCK.into(), lease }).await });
+        let mut asked = Box::pin(async move {
+            service
+                .lock(LockRequest {
+                    name: LOCK.into(),
+                    lease,
+                })
+                .await
+        });
         for _ in 0..=self.rng.below(16) {
             match timeout(RENEW_EVERY, &mut asked).await {
                 Ok(Ok(answer)) => return String::from_utf8(answer.into_inner().key.into()).ok(),
@@ -138,23 +173,36 @@ impl Contender {
         None
     }
 
-    /// Reads the claim's token. Returns the time of the request, the revision of the answer, and the token. None if the claim does not exist.
+    /// Reads the claim's token. Returns the time of the request, the revision of the answer, and
+    /// the token. None if the claim does not exist.
     async fn token(&mut self, key: &str) -> Option<(Instant, Revision, Revision)> {
         for _ in &self.contest.clone().urls {
             let record = self.client.ask(Request::one(Op::Get(key.to_owned()))).await;
-            let Outcome::Answered(answer) = record.outcome else { continue };
-            let Some(Done::Got(Some(claim))) = answer.results.into_iter().next() else { return None };
+            let Outcome::Answered(answer) = record.outcome else {
+                continue;
+            };
+            let Some(Done::Got(Some(claim))) = answer.results.into_iter().next() else {
+                return None;
+            };
             return Some((record.called, answer.revision, claim.create_revision));
         }
         None
     }
 
-    /// Writes the guarded key with the token, only while the claim exists. Returns the time at which the last successful write was sent.
+    /// Writes the guarded key with the token, only while the claim exists. Returns the time at
+    /// which the last successful write was sent.
     async fn write_guarded(&mut self, key: &str, token: Revision) -> Option<Instant> {
         let mut wrote = None;
         for _ in 0..=self.rng.below(3) {
-            let put = Op::Put { key: GUARDED.into(), value: format!("{token}:{:?}", self.sort), lease: 0 };
-            let request = Request { tests: vec![Test::Created(key.to_owned(), token)], ..Request::one(put) };
+            let put = Op::Put {
+                key: GUARDED.into(),
+                value: format!("{token}:{:?}", self.sort),
+                lease: 0,
+            };
+            let request = Request {
+                tests: vec![Test::Created(key.to_owned(), token)],
+                ..Request::one(put)
+            };
             let record = self.client.ask(request).await;
             match record.outcome {
                 Outcome::Answered(answer) if answer.passed => wrote = Some(record.called),
@@ -173,10 +221,18 @@ impl Contender {
         for _ in &self.contest.clone().urls {
             let is_done = if self.sort == Sort::Rest {
                 let only_this = format!("If-Match: \"{token}\"\r\n");
-                self.call("DELETE", &format!("{PATH}/{name}"), &only_this, "").await.is_some()
+                self.call("DELETE", &format!("{PATH}/{name}"), &only_this, "")
+                    .await
+                    .is_some()
             } else {
                 let mut service = LockClient::new(self.client.channel());
-                let unlocked = timeout(TIMEOUT, service.unlock(UnlockRequest { key: key.to_owned().into() })).await;
+                let unlocked = timeout(
+                    TIMEOUT,
+                    service.unlock(UnlockRequest {
+                        key: key.to_owned().into(),
+                    }),
+                )
+                .await;
                 matches!(unlocked, Ok(Ok(_)))
             };
             if is_done {
@@ -184,7 +240,8 @@ impl Contender {
             }
             self.client.turn_away();
             if self.sort == Sort::V3Lock {
-                // An unlock request has no token. If it arrives late, it would release a later claim of this session.
+                // An unlock request has no token. If it arrives late, it would release a later
+                // claim of this session.
                 self.session = None;
             }
         }
@@ -197,7 +254,11 @@ impl Contender {
         if self.session.is_none() {
             let called = self.contest.clock.now();
             let (lease, lasts) = self.open().await?;
-            self.session = Some(Session { lease, lasts, until: called + lasts });
+            self.session = Some(Session {
+                lease,
+                lasts,
+                until: called + lasts,
+            });
         }
         self.session
     }
@@ -210,10 +271,21 @@ impl Contender {
             return Some((lease, http::micros(&opened["client_deadline"])?));
         }
         let mut leases = LeaseClient::new(self.client.channel());
-        match timeout(TIMEOUT, leases.lease_grant(LeaseGrantRequest { ttl: TTL_SECONDS, id: 0 })).await {
+        match timeout(
+            TIMEOUT,
+            leases.lease_grant(LeaseGrantRequest {
+                ttl: TTL_SECONDS,
+                id: 0,
+            }),
+        )
+        .await
+        {
             Ok(Ok(granted)) => {
                 let granted = granted.into_inner();
-                Some((granted.id, u64::try_from(granted.ttl).ok()? * 1_000_000 * 2 / 3))
+                Some((
+                    granted.id,
+                    u64::try_from(granted.ttl).ok()? * 1_000_000 * 2 / 3,
+                ))
             }
             Ok(Err(_)) | Err(_) => {
                 self.client.turn_away();
@@ -222,7 +294,8 @@ impl Contender {
         }
     }
 
-    /// Renews the session, if there is one. The session is lost if the cluster reports that, or if no member answered in time.
+    /// Renews the session, if there is one. The session is lost if the cluster reports that, or if
+    /// no member answered in time.
     async fn renew(&mut self) {
         let Some(session) = self.session else { return };
         let called = self.contest.clock.now();
@@ -237,11 +310,23 @@ impl Contender {
     /// Renews a lease. Returns whether it still exists, or none without an answer.
     async fn keep_alive(&mut self, lease: i64) -> Option<bool> {
         if self.sort == Sort::Rest {
-            return Some(self.call("POST", &format!("/v1/sessions/{lease:x}/keepalive"), "", "").await?.status == 200);
+            return Some(
+                self.call("POST", &format!("/v1/sessions/{lease:x}/keepalive"), "", "")
+                    .await?
+                    .status
+                    == 200,
+            );
         }
         let mut leases = LeaseClient::new(self.client.channel());
         let once = tokio_stream::once(LeaseKeepAliveRequest { id: lease });
-        let asked = async { leases.lease_keep_alive(once).await?.into_inner().message().await };
+        let asked = async {
+            leases
+                .lease_keep_alive(once)
+                .await?
+                .into_inner()
+                .message()
+                .await
+        };
         match timeout(TIMEOUT, asked).await {
             Ok(Ok(Some(answer))) => Some(answer.ttl > 0),
             Ok(Ok(None) | Err(_)) | Err(_) => {
@@ -251,7 +336,8 @@ impl Contender {
         }
     }
 
-    /// Sends a REST request to the member in use. Returns none if the member did not answer or could not execute the request.
+    /// Sends a REST request to the member in use. Returns none if the member did not answer or
+    /// could not execute the request.
     async fn call(&mut self, method: &str, path: &str, headers: &str, body: &str) -> Option<Reply> {
         let base = &self.contest.urls[self.client.member()];
         match timeout(TIMEOUT, http::request(base, method, path, headers, body)).await {

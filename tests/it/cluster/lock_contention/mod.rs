@@ -1,10 +1,11 @@
-//! All kinds of clients compete for one lock: clients of REST, `etcdctl lock`, Go's concurrency package and etcd's
-//! v3lock. Meanwhile the leader is killed, paused and disconnected, and holders die.
+//! All kinds of clients compete for one lock: clients of REST, `etcdctl lock`, Go's concurrency
+//! package and etcd's v3lock. Meanwhile the leader is killed, paused and disconnected, and holders
+//! die.
 //!
-//! A holder writes a key that the lock guards. The transaction checks its claim by key and create revision. This
-//! revision is the fencing token. It must never fall in the history of the guarded key, whatever a client assumes. If a
-//! client can compute how long it holds, no other client may get the lock in this time. At the end there are no
-//! contenders, and the lock must be free.
+//! A holder writes a key that the lock guards. The transaction checks its claim by key and create
+//! revision. This revision is the fencing token. It must never fall in the history of the guarded
+//! key, whatever a client assumes. If a client can compute how long it holds, no other client may
+//! get the lock in this time. At the end there are no contenders, and the lock must be free.
 
 mod contender;
 mod program;
@@ -18,7 +19,9 @@ use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, watch_request::Reque
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::checker::history::{Delivery, Done, History, Hold, Op, Outcome, Request, Revision, WatchRecord};
+use crate::checker::history::{
+    Delivery, Done, History, Hold, Op, Outcome, Request, Revision, WatchRecord,
+};
 use crate::checker::locks;
 use crate::checker::log::Log;
 
@@ -40,7 +43,8 @@ const GUARDED: &str = "guarded";
 /// Number of contenders of each sort.
 const EACH: usize = 2;
 
-/// Time limit until each sort of contender has held the lock. It is far longer than the leases of dead contenders.
+/// Time limit until each sort of contender has held the lock. It is far longer than the leases of
+/// dead contenders.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A sort of client.
@@ -69,17 +73,25 @@ impl Contest {
     async fn until(&self, cluster: &Cluster, what: &str, enough: impl Fn(&[Sort]) -> bool) {
         let mut held = self.held.subscribe();
         let before = held.borrow().len();
-        let since = tokio::time::timeout(PATIENCE, held.wait_for(|held| enough(&held[before..]))).await;
+        let since =
+            tokio::time::timeout(PATIENCE, held.wait_for(|held| enough(&held[before..]))).await;
         if since.is_err() {
             let seen = self.held.borrow()[before..].to_vec();
-            panic!("{what}: within {PATIENCE:?} only {seen:?} held\n{}", cluster.said());
+            panic!(
+                "{what}: within {PATIENCE:?} only {seen:?} held\n{}",
+                cluster.said()
+            );
         }
     }
 
-    /// Waits until each sort of client has held the lock again, and the lock has had several new holders.
+    /// Waits until each sort of client has held the lock again, and the lock has had several new
+    /// holders.
     async fn all_have_held(&self, cluster: &Cluster, what: &str) {
         let sorts = self.programs.sorts();
-        self.until(cluster, what, |held| held.len() >= 12 && sorts.iter().all(|sort| held.contains(sort))).await;
+        self.until(cluster, what, |held| {
+            held.len() >= 12 && sorts.iter().all(|sort| held.contains(sort))
+        })
+        .await;
     }
 
     /// Waits until the lock has had several new holders during a failure.
@@ -102,7 +114,13 @@ async fn k03_one_lock_has_one_holder_whoever_asks_and_whatever_fails() {
         over: watch::Sender::new(false),
     });
     let mut contenders = JoinSet::new();
-    for (number, sort) in contest.programs.sorts().repeat(EACH).into_iter().enumerate() {
+    for (number, sort) in contest
+        .programs
+        .sorts()
+        .repeat(EACH)
+        .into_iter()
+        .enumerate()
+    {
         contenders.spawn(Contender::new(contest.clone(), sort, number).contend());
     }
     contest.all_have_held(&cluster, "at first").await;
@@ -120,14 +138,20 @@ async fn k03_one_lock_has_one_holder_whoever_asks_and_whatever_fails() {
     contest.all_have_held(&cluster, "leader awake").await;
 
     let (leader, others) = leader_and_others(&cluster).await;
-    cluster.network.around(leader, super::network::Condition::Cut);
+    cluster
+        .network
+        .around(leader, super::network::Condition::Cut);
     cluster.leader_among(&others).await;
     contest.goes_on(&cluster, "leader cut off").await;
     cluster.network.heal();
     contest.all_have_held(&cluster, "leader back").await;
 
-    contest.doomed.send_replace(contest.programs.sorts().into_iter().collect());
-    contest.all_have_held(&cluster, "each sort's next holder dies").await;
+    contest
+        .doomed
+        .send_replace(contest.programs.sorts().into_iter().collect());
+    contest
+        .all_have_held(&cluster, "each sort's next holder dies")
+        .await;
     contest.all_have_held(&cluster, "holders dead").await;
     assert!(contest.doomed.borrow().is_empty());
 
@@ -136,13 +160,21 @@ async fn k03_one_lock_has_one_holder_whoever_asks_and_whatever_fails() {
     let mut client = Client::new(&contest.urls, 0, Habit::Roams, contest.clock);
     let nobody = Request::one(Op::List(CLAIMS.into()));
     cluster
-        .until("a free lock", async || match client.ask(nobody.clone()).await.outcome {
-            Outcome::Answered(answer) => (answer.results == [Done::Listed(Vec::new())]).then_some(()),
-            Outcome::Refused | Outcome::Unknown => None,
+        .until("a free lock", async || {
+            match client.ask(nobody.clone()).await.outcome {
+                Outcome::Answered(answer) => {
+                    (answer.results == [Done::Listed(Vec::new())]).then_some(())
+                }
+                Outcome::Refused | Outcome::Unknown => None,
+            }
         })
         .await;
     cluster.agree().await;
-    judge(&contest, holds, everything(&cluster, client, contest.clock).await);
+    judge(
+        &contest,
+        holds,
+        everything(&cluster, client, contest.clock).await,
+    );
 }
 
 async fn leader_and_others(cluster: &Cluster) -> (usize, Vec<usize>) {
@@ -153,25 +185,57 @@ async fn leader_and_others(cluster: &Cluster) -> (usize, Vec<usize>) {
 /// Compares the holds of the contenders with the log, and prints a summary.
 fn judge(contest: &Contest, holds: Vec<Hold>, watched: WatchRecord) {
     let (log, mut violations) = Log::of(&[watched]);
-    let history = History { holds, guarded: vec![GUARDED.into()], ..History::default() };
+    let history = History {
+        holds,
+        guarded: vec![GUARDED.into()],
+        ..History::default()
+    };
     locks::check(&history, &log, &mut violations);
-    let writes = log.iter().flat_map(|(_, events)| events).filter(|event| event.key == GUARDED).count();
+    let writes = log
+        .iter()
+        .flat_map(|(_, events)| events)
+        .filter(|event| event.key == GUARDED)
+        .count();
     let held = contest.held.borrow();
     let count = |sort: &Sort| held.iter().filter(|held| *held == sort).count();
-    let counts: Vec<_> = contest.programs.sorts().into_iter().map(|sort| (sort, count(&sort))).collect();
+    let counts: Vec<_> = contest
+        .programs
+        .sorts()
+        .into_iter()
+        .map(|sort| (sort, count(&sort)))
+        .collect();
     println!("one lock: held {counts:?} times, {writes} guarded writes");
-    assert!(writes >= held.len(), "each holder has written at least once");
-    let said: Vec<String> = violations.iter().take(20).map(ToString::to_string).collect();
-    assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), said.join("\n"));
+    assert!(
+        writes >= held.len(),
+        "each holder has written at least once"
+    );
+    let said: Vec<String> = violations
+        .iter()
+        .take(20)
+        .map(ToString::to_string)
+        .collect();
+    assert!(
+        violations.is_empty(),
+        "{} violations:\n{}",
+        violations.len(),
+        said.join("\n")
+    );
 }
 
-/// Returns the history of the store. It is read at the end, so the times of the events are not those of the changes.
+/// Returns the history of the store. It is read at the end, so the times of the events are not
+/// those of the changes.
 async fn everything(cluster: &Cluster, mut client: Client, clock: Clock) -> WatchRecord {
-    let end = Request::one(Op::Put { key: "end".into(), value: String::new(), lease: 0 });
+    let end = Request::one(Op::Put {
+        key: "end".into(),
+        value: String::new(),
+        lease: 0,
+    });
     let end: Revision = cluster
-        .until("an end", async || match client.ask(end.clone()).await.outcome {
-            Outcome::Answered(answer) => Some(answer.revision),
-            Outcome::Refused | Outcome::Unknown => None,
+        .until("an end", async || {
+            match client.ask(end.clone()).await.outcome {
+                Outcome::Answered(answer) => Some(answer.revision),
+                Outcome::Refused | Outcome::Unknown => None,
+            }
         })
         .await;
     let create = WatchCreateRequest {
@@ -180,17 +244,37 @@ async fn everything(cluster: &Cluster, mut client: Client, clock: Clock) -> Watc
         start_revision: 1,
         ..Default::default()
     };
-    let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let requests = tokio_stream::StreamExt::chain(tokio_stream::once(create), tokio_stream::pending());
+    let create = WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(create)),
+    };
+    let requests =
+        tokio_stream::StreamExt::chain(tokio_stream::once(create), tokio_stream::pending());
     let mut watches = WatchClient::new(cluster.channel(0)).max_decoding_message_size(usize::MAX);
     let mut stream = watches.watch(requests).await.expect("a watch").into_inner();
     let mut deliveries: Vec<Delivery> = Vec::new();
-    let is_all = |last: &Delivery| last.events.last().is_some_and(|event| event.revision >= end);
+    let is_all = |last: &Delivery| {
+        last.events
+            .last()
+            .is_some_and(|event| event.revision >= end)
+    };
     while !deliveries.last().is_some_and(is_all) {
-        let response = stream.message().await.expect("a watch that goes on").expect("a watch without an end");
+        let response = stream
+            .message()
+            .await
+            .expect("a watch that goes on")
+            .expect("a watch without an end");
         assert!(!response.canceled, "{}", response.cancel_reason);
         let events = response.events.into_iter().map(event).collect();
-        deliveries.push(Delivery { at: clock.now(), progress: None, events });
+        deliveries.push(Delivery {
+            at: clock.now(),
+            progress: None,
+            events,
+        });
     }
-    WatchRecord { name: "everything".into(), prefix: String::new(), start: 1, deliveries }
+    WatchRecord {
+        name: "everything".into(),
+        prefix: String::new(),
+        start: 1,
+        deliveries,
+    }
 }

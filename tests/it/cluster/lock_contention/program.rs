@@ -1,4 +1,5 @@
-//! Contenders that are separate programs. They take the lock, print the key of their claim, and release the lock after an interrupt signal.
+//! Contenders that are separate programs. They take the lock, print the key of their claim, and
+//! release the lock after an interrupt signal.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -10,8 +11,9 @@ use tempfile::TempDir;
 use super::{CLAIMS, LOCK, Sort};
 use crate::cluster::program::Program;
 
-/// Time limit for a program to get the lock, and to end. After it, the program is killed. A program that watches the lock at a paused member detects
-/// that only after 16 seconds, and keeps its place until then.
+/// Time limit for a program to get the lock, and to end. After it, the program is killed. A program
+/// that watches the lock at a paused member detects that only after 16 seconds, and keeps its place
+/// until then.
 const PATIENCE: Duration = Duration::from_secs(6);
 
 /// The programs on this machine.
@@ -33,11 +35,16 @@ impl Programs {
         etcdctl.env("ETCDCTL_API", "3").arg("version");
         let mut go = Command::new("go");
         go.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/go"));
-        go.args(["build", "-o"]).arg(built.path().join("contender")).arg("./contender");
+        go.args(["build", "-o"])
+            .arg(built.path().join("contender"))
+            .arg("./contender");
         for (sort, command) in [(Sort::Etcdctl, &mut etcdctl), (Sort::Go, &mut go)] {
             match command.output() {
                 Ok(output) if output.status.success() => sorts.push(sort),
-                Ok(output) => println!("{sort:?} does not take part: {}", String::from_utf8_lossy(&output.stderr)),
+                Ok(output) => println!(
+                    "{sort:?} does not take part: {}",
+                    String::from_utf8_lossy(&output.stderr)
+                ),
                 Err(missing) => println!("{sort:?} does not take part: {missing}"),
             }
         }
@@ -54,7 +61,14 @@ impl Programs {
         let endpoints = urls.join(",");
         if sort == Sort::Etcdctl {
             let mut etcdctl = Command::new("etcdctl");
-            etcdctl.env("ETCDCTL_API", "3").args(["--endpoints", &endpoints, "lock", "--ttl", "3", LOCK]);
+            etcdctl.env("ETCDCTL_API", "3").args([
+                "--endpoints",
+                &endpoints,
+                "lock",
+                "--ttl",
+                "3",
+                LOCK,
+            ]);
             return etcdctl;
         }
         let mut go = Command::new(self.built.path().join("contender"));
@@ -76,11 +90,22 @@ impl Process {
     /// Interrupts the program, which then releases its claim, and waits for its end.
     async fn interrupt(mut self) {
         let pid = self.0.id().to_string();
-        assert!(Command::new("kill").args(["-INT", &pid]).status().expect("kill runs").success());
+        assert!(
+            Command::new("kill")
+                .args(["-INT", &pid])
+                .status()
+                .expect("kill runs")
+                .success()
+        );
         let mut ticks = tokio::time::interval(Duration::from_millis(5));
         for _ in 0..PATIENCE.as_millis() / 5 {
             ticks.tick().await;
-            if self.0.try_wait().expect("a process of our own can be awaited").is_some() {
+            if self
+                .0
+                .try_wait()
+                .expect("a process of our own can be awaited")
+                .is_some()
+            {
                 return;
             }
         }
@@ -95,9 +120,13 @@ pub(super) struct Holder {
 }
 
 impl Holder {
-    /// Starts a program and waits until it holds the lock. Returns the key of its claim. None if the program ended, or took too long and was killed.
+    /// Starts a program and waits until it holds the lock. Returns the key of its claim. None if
+    /// the program ended, or took too long and was killed.
     pub(super) async fn run(mut command: Command) -> Option<(Self, String)> {
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null());
         let mut process = Process(command.spawn().expect("a program that was found"));
         let mut said = BufReader::new(process.0.stdout.take().expect("a pipe"));
         let first_line = tokio::task::spawn_blocking(move || {
@@ -111,7 +140,13 @@ impl Holder {
         };
         let (said, key) = first_line.expect("no panic").ok()?;
         let key = key.trim_end().to_owned();
-        key.starts_with(CLAIMS).then_some((Self { process, _said: said }, key))
+        key.starts_with(CLAIMS).then_some((
+            Self {
+                process,
+                _said: said,
+            },
+            key,
+        ))
     }
 
     /// Makes the program release the lock.

@@ -1,4 +1,5 @@
-//! A client that renews a lease for a while and attaches a key to it. Then it revokes the lease or lets it expire.
+//! A client that renews a lease for a while and attaches a key to it. Then it revokes the lease or
+//! lets it expire.
 
 use std::time::Duration;
 
@@ -49,8 +50,20 @@ async fn live_and_let_go(client: &mut Client, id: i64) {
 /// Writes a key that is attached to the lease.
 async fn write(client: &mut Client, id: i64) {
     let key = format!("lease/{}-{id:x}", client.name);
-    let request = Request::one(Op::Put { key, value: client.value(), lease: id });
-    let put = ask(&client.cluster, &client.recording, &client.name, client.place, request, PATIENCE).await;
+    let request = Request::one(Op::Put {
+        key,
+        value: client.value(),
+        lease: id,
+    });
+    let put = ask(
+        &client.cluster,
+        &client.recording,
+        &client.name,
+        client.place,
+        request,
+        PATIENCE,
+    )
+    .await;
     if !matches!(put, Outcome::Answered(_)) {
         client.move_on();
     }
@@ -59,12 +72,25 @@ async fn write(client: &mut Client, id: i64) {
 /// Sends a request about a lease, and records the outcome.
 async fn call(client: &mut Client, id: i64, call: LeaseCall, ttl: i64) -> LeaseOutcome {
     let called = client.now();
-    let (lease, place) = (LeaseId::new(id), client.place);
-    trace!(client.cluster.trace, "{}>{place} {call:?} {id:x}", client.name);
+    let lease = LeaseId::new(id);
+    let place = client.place;
+    trace!(
+        client.cluster.trace,
+        "{}>{place} {call:?} {id:x}", client.name
+    );
     let answered = client.cluster.ask(place, PATIENCE, |handle| async move {
         match call {
-            LeaseCall::Grant => handle.leases().grant(Identity::default(), lease, ttl).await.map(|(.., ttl)| Some(ttl)),
-            LeaseCall::KeepAlive => handle.leases().keep_alive_for(&Identity::default(), lease).await,
+            LeaseCall::Grant => handle
+                .leases()
+                .grant(Identity::default(), lease, ttl)
+                .await
+                .map(|(.., ttl)| Some(ttl)),
+            LeaseCall::KeepAlive => {
+                handle
+                    .leases()
+                    .keep_alive_for(&Identity::default(), lease)
+                    .await
+            }
             LeaseCall::Revoke => match handle.leases().revoke(Identity::default(), lease).await {
                 Ok(_) | Err(node::Error::Rejected(Rejection::LeaseNotFound)) => Ok(None),
                 Err(error) => Err(error),
@@ -77,6 +103,12 @@ async fn call(client: &mut Client, id: i64, call: LeaseCall, ttl: i64) -> LeaseO
         Err(Unanswered::Refused(_) | Unanswered::Unknown(_)) => LeaseOutcome::Unknown,
     };
     trace!(client.cluster.trace, "{place}>{} {outcome:?}", client.name);
-    client.recording.lease(LeaseRecord { called, returned: client.now(), lease: id, call, outcome });
+    client.recording.lease(LeaseRecord {
+        called,
+        returned: client.now(),
+        lease: id,
+        call,
+        outcome,
+    });
     outcome
 }

@@ -1,5 +1,5 @@
-//! Clients of the cluster. They send requests that the checker understands, and record the answers. If a member does not answer, they change to
-//! another one.
+//! Clients of the cluster. They send requests that the checker understands, and record the answers.
+//! If a member does not answer, they change to another one.
 
 mod contender;
 mod leaseholder;
@@ -45,10 +45,24 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    fn new(name: String, seed: u64, cluster: &Cluster, recording: &Recording, until: Instant) -> Self {
+    fn new(
+        name: String,
+        seed: u64,
+        cluster: &Cluster,
+        recording: &Recording,
+        until: Instant,
+    ) -> Self {
         let mut rng = Rng::for_part(seed, &name);
         let place = rng.pick(&cluster.places());
-        Self { name, cluster: cluster.clone(), recording: recording.clone(), rng, place, until, count: 0 }
+        Self {
+            name,
+            cluster: cluster.clone(),
+            recording: recording.clone(),
+            rng,
+            place,
+            until,
+            count: 0,
+        }
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -77,14 +91,31 @@ impl Client {
 }
 
 /// Runs an operator until its task is done.
-pub(crate) async fn operate(seed: u64, task: OperatorTask, cluster: &Cluster, recording: &Recording, until: Instant) {
-    task.run(Client::new("operator".to_owned(), seed, cluster, recording, until), seed).await;
+pub(crate) async fn operate(
+    seed: u64,
+    task: OperatorTask,
+    cluster: &Cluster,
+    recording: &Recording,
+    until: Instant,
+) {
+    task.run(
+        Client::new("operator".to_owned(), seed, cluster, recording, until),
+        seed,
+    )
+    .await;
 }
 
 /// Starts all clients of a run. They end at `until`, and the returned set is then empty.
-pub(crate) fn spawn(seed: u64, crowd: Crowd, cluster: &Cluster, recording: &Recording, until: Instant) -> JoinSet<()> {
+pub(crate) fn spawn(
+    seed: u64,
+    crowd: Crowd,
+    cluster: &Cluster,
+    recording: &Recording,
+    until: Instant,
+) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    let client = |kind: &str, nth: u64| Client::new(format!("{kind}{nth}"), seed, cluster, recording, until);
+    let client =
+        |kind: &str, nth: u64| Client::new(format!("{kind}{nth}"), seed, cluster, recording, until);
     for nth in 0..crowd.requesters {
         tasks.spawn(requester::run(client("r", nth)));
     }

@@ -1,5 +1,5 @@
-//! An operator who changes the membership while clients and failures go on, sometimes by mistake. The operator verifies
-//! the outcome of each request.
+//! An operator who changes the membership while clients and failures go on, sometimes by mistake.
+//! The operator verifies the outcome of each request.
 
 use std::future::Future;
 use std::time::Duration;
@@ -22,10 +22,11 @@ pub(crate) enum OperatorTask {
     Replace,
     /// Removes the wrong member, and adds it again.
     RemoveByMistake,
-    /// Starts a process with the name of another member at a different address, and ends it after a while.
+    /// Starts a process with the name of another member at a different address, and ends it after a
+    /// while.
     StartNamesake,
-    /// Starts a process that has the name and also the address of another member in its settings. No member can reach
-    /// it there.
+    /// Starts a process that has the name and also the address of another member in its settings.
+    /// No member can reach it there.
     StartCopy,
     /// Starts a member that joins by itself. Stops another one for ever without removing it.
     Exchange,
@@ -45,10 +46,17 @@ impl OperatorTask {
                 start(&client, site(all));
                 let id = id_of(&mut client, newcomer).await;
                 let promote = |handle: Handle| async move {
-                    handle.cluster().change_members(MemberChange::Promote(id)).await.map(drop)
+                    handle
+                        .cluster()
+                        .change_members(MemberChange::Promote(id))
+                        .await
+                        .map(drop)
                 };
                 done(&mut client, promote, MembersError::NotLearner).await;
-                trace!(client.cluster.trace, "{} has promoted {newcomer}", client.name);
+                trace!(
+                    client.cluster.trace,
+                    "{} has promoted {newcomer}", client.name
+                );
                 remove(&mut client, other).await;
                 client.rest(0, 3000).await;
                 client.cluster.retire(other);
@@ -56,31 +64,62 @@ impl OperatorTask {
             Self::RemoveByMistake => {
                 let former = remove(&mut client, other).await;
                 client.rest(0, 4000).await;
-                let is_back = |member: &node::Member| member.info.peer_urls == [url(other)] && member.id != former;
+                let is_back = |member: &node::Member| {
+                    member.info.peer_urls == [url(other)] && member.id != former
+                };
                 if client.cluster.members().iter().any(is_back) {
-                    violation!(client.cluster.trace, "members", "{other} is back although it was removed by hand");
+                    violation!(
+                        client.cluster.trace,
+                        "members",
+                        "{other} is back although it was removed by hand"
+                    );
                 }
                 add(&mut client, other, false).await;
             }
             Self::StartNamesake => {
-                // The other member is not in the list. Otherwise the settings would have two addresses for one name.
-                let members = founders.iter().copied().filter(|founder| *founder != other).collect();
-                start(&client, Site { name: other, ..site(members) });
+                // The other member is not in the list. Otherwise the settings would have two
+                // addresses for one name.
+                let members = founders
+                    .iter()
+                    .copied()
+                    .filter(|founder| *founder != other)
+                    .collect();
+                start(
+                    &client,
+                    Site {
+                        name: other,
+                        ..site(members)
+                    },
+                );
                 // If one of the two is silent for long, the other one may take its place.
-                [other, newcomer].iter().for_each(|place| client.cluster.expect_removal(*place));
+                [other, newcomer]
+                    .iter()
+                    .for_each(|place| client.cluster.expect_removal(*place));
                 client.rest(3000, 8000).await;
                 client.cluster.retire(newcomer);
             }
             Self::StartCopy => {
-                start(&client, Site { name: other, address: other, ..site(founders) });
+                start(
+                    &client,
+                    Site {
+                        name: other,
+                        address: other,
+                        ..site(founders)
+                    },
+                );
                 client.rest(3000, 8000).await;
                 client.cluster.retire(newcomer);
             }
             Self::Exchange => {
                 start(&client, site(all));
                 client.rest(2000, 6000).await;
-                // A first member keeps its vote for a minute, which the run has to wait for. So this is the rare case.
-                let leaver = if client.rng.once_in(4) { other } else { newcomer };
+                // A first member keeps its vote for a minute, which the run has to wait for. So
+                // this is the rare case.
+                let leaver = if client.rng.once_in(4) {
+                    other
+                } else {
+                    newcomer
+                };
                 // All first members are necessary to begin the cluster.
                 id_of(&mut client, other).await;
                 client.cluster.retire(leaver);
@@ -96,7 +135,13 @@ fn start(client: &Client, site: Site) {
 }
 
 async fn add(client: &mut Client, place: Place, is_learner: bool) {
-    let add = |handle: Handle| async move { handle.cluster().add_member(vec![url(place)], is_learner).await.map(drop) };
+    let add = |handle: Handle| async move {
+        handle
+            .cluster()
+            .add_member(vec![url(place)], is_learner)
+            .await
+            .map(drop)
+    };
     done(client, add, MembersError::PeerUrlExists).await;
     trace!(client.cluster.trace, "{} has added {place}", client.name);
 }
@@ -105,15 +150,20 @@ async fn add(client: &mut Client, place: Place, is_learner: bool) {
 async fn remove(client: &mut Client, place: Place) -> MemberId {
     client.cluster.expect_removal(place);
     let id = id_of(client, place).await;
-    let remove =
-        |handle: Handle| async move { handle.cluster().change_members(MemberChange::Remove(id)).await.map(drop) };
+    let remove = |handle: Handle| async move {
+        handle
+            .cluster()
+            .change_members(MemberChange::Remove(id))
+            .await
+            .map(drop)
+    };
     done(client, remove, MembersError::NotFound).await;
     trace!(client.cluster.trace, "{} has removed {place}", client.name);
     id
 }
 
-/// Sends a request to one member after the other until it succeeds. The error `already` shows that an earlier attempt
-/// did.
+/// Sends a request to one member after the other until it succeeds. The error `already` shows that
+/// an earlier attempt did.
 async fn done<F>(client: &mut Client, ask: impl Fn(Handle) -> F, already: MembersError)
 where
     F: Future<Output = Result<(), MembersError>>,
@@ -136,14 +186,22 @@ where
 
 /// Starts stopped members after the nemesis has ended. Before that, the nemesis does it.
 fn bring_back(client: &Client) {
-    client.cluster.places().into_iter().filter(|_| client.is_done()).for_each(|place| client.cluster.start(place));
+    client
+        .cluster
+        .places()
+        .into_iter()
+        .filter(|_| client.is_done())
+        .for_each(|place| client.cluster.start(place));
 }
 
 /// Waits until a member lists the one at `place`. Returns its id.
 async fn id_of(client: &mut Client, place: Place) -> MemberId {
     loop {
-        let mut all =
-            client.cluster.processes().into_iter().flat_map(|(_, process)| process.handle.cluster().members());
+        let mut all = client
+            .cluster
+            .processes()
+            .into_iter()
+            .flat_map(|(_, process)| process.handle.cluster().members());
         if let Some(member) = all.find(|member| member.info.peer_urls == [url(place)]) {
             return member.id;
         }

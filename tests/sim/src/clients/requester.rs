@@ -29,8 +29,20 @@ pub(super) async fn run(mut client: Client) {
             compact(&mut client).await;
         }
         let request = draw(&mut client, seen.as_ref());
-        let patience = if client.rng.once_in(4) { GREAT_PATIENCE } else { PATIENCE };
-        let outcome = ask(&client.cluster, &client.recording, &client.name, client.place, request, patience).await;
+        let patience = if client.rng.once_in(4) {
+            GREAT_PATIENCE
+        } else {
+            PATIENCE
+        };
+        let outcome = ask(
+            &client.cluster,
+            &client.recording,
+            &client.name,
+            client.place,
+            request,
+            patience,
+        )
+        .await;
         match outcome {
             Outcome::Answered(answer) => seen = found(&answer).or(seen),
             Outcome::Refused | Outcome::Unknown => {
@@ -57,28 +69,44 @@ pub(crate) async fn ask(
     let called = cluster.trace.now();
     trace!(cluster.trace, "{name}>{place} {request:?}");
     let transaction = convert::transaction(&request);
-    let answer =
-        cluster.ask(place, patience, |handle| async move { handle.txn(Identity::default(), transaction).await });
+    let answer = cluster.ask(place, patience, |handle| async move {
+        handle.txn(Identity::default(), transaction).await
+    });
     let outcome = match answer.await {
         Ok(response) => Outcome::Answered(convert::answer(&request, &response)),
         Err(Unanswered::Refused(_)) => Outcome::Refused,
         Err(Unanswered::Unknown(_)) => Outcome::Unknown,
     };
     trace!(cluster.trace, "{place}>{name} {outcome:?}");
-    recording.request(Record { called, returned: cluster.trace.now(), request, outcome: outcome.clone() });
+    recording.request(Record {
+        called,
+        returned: cluster.trace.now(),
+        request,
+        outcome: outcome.clone(),
+    });
     outcome
 }
 
 async fn compact(client: &mut Client) {
-    let Some(process) = client.cluster.process(client.place) else { return };
+    let Some(process) = client.cluster.process(client.place) else {
+        return;
+    };
     let keep = i64::try_from(client.rng.between(5, 60)).expect("small");
     let revision = (process.handle.revision().get() - keep).min(client.recording.watched());
     if revision > 1 {
         client.recording.compacted(revision);
-        trace!(client.cluster.trace, "{}>{} compact {revision}", client.name, client.place);
-        let compacted = client.cluster.ask(client.place, PATIENCE, |handle| async move {
-            handle.maintenance().compact(Identity::default(), Revision::new(revision), false).await
-        });
+        trace!(
+            client.cluster.trace,
+            "{}>{} compact {revision}", client.name, client.place
+        );
+        let compacted = client
+            .cluster
+            .ask(client.place, PATIENCE, |handle| async move {
+                handle
+                    .maintenance()
+                    .compact(Identity::default(), Revision::new(revision), false)
+                    .await
+            });
         // Later requests are valid whether the compaction succeeded or not.
         drop(compacted.await);
     }
@@ -89,23 +117,45 @@ fn draw(client: &mut Client, seen: Option<&(String, String)>) -> Request {
     match client.rng.between(0, 99) {
         0..30 => {
             let value = client.value();
-            Request::one(Op::Put { key, value, lease: 0 })
+            Request::one(Op::Put {
+                key,
+                value,
+                lease: 0,
+            })
         }
         30..50 => Request::one(Op::Get(key)),
-        50..58 => Request { consistency: Consistency::Serializable, ..Request::one(Op::Get(key)) },
+        50..58 => Request {
+            consistency: Consistency::Serializable,
+            ..Request::one(Op::Get(key))
+        },
         58..66 => Request::one(Op::List("k".to_owned())),
         66..74 => Request::one(Op::Delete(key)),
         74..82 => {
             let other = format!("k{}", client.rng.between(0, KEYS - 1));
-            let mut then = vec![Op::Put { key: key.clone(), value: client.value(), lease: 0 }];
+            let mut then = vec![Op::Put {
+                key: key.clone(),
+                value: client.value(),
+                lease: 0,
+            }];
             if other != key {
-                then.push(Op::Put { key: other, value: client.value(), lease: 0 });
+                then.push(Op::Put {
+                    key: other,
+                    value: client.value(),
+                    lease: 0,
+                });
             }
-            Request { then, ..Request::one(Op::Get(key)) }
+            Request {
+                then,
+                ..Request::one(Op::Get(key))
+            }
         }
         82..88 => Request {
             tests: vec![Test::Created(key.clone(), 0)],
-            then: vec![Op::Put { key: key.clone(), value: client.value(), lease: 0 }],
+            then: vec![Op::Put {
+                key: key.clone(),
+                value: client.value(),
+                lease: 0,
+            }],
             otherwise: vec![Op::Get(key)],
             consistency: Consistency::Linearizable,
         },
@@ -113,7 +163,11 @@ fn draw(client: &mut Client, seen: Option<&(String, String)>) -> Request {
             let (key, value) = seen.cloned().unwrap_or((key, "nothing".to_owned()));
             Request {
                 tests: vec![Test::Value(key.clone(), value)],
-                then: vec![Op::Put { key: key.clone(), value: client.value(), lease: 0 }],
+                then: vec![Op::Put {
+                    key: key.clone(),
+                    value: client.value(),
+                    lease: 0,
+                }],
                 otherwise: vec![Op::Get(key)],
                 consistency: Consistency::Linearizable,
             }
@@ -127,5 +181,7 @@ fn found(answer: &Answer) -> Option<(String, String)> {
         Done::Listed(all) => all.last(),
         Done::Put(_) | Done::Deleted(_) => None,
     })?;
-    kv.key.starts_with('k').then(|| (kv.key.clone(), kv.value.clone()))
+    kv.key
+        .starts_with('k')
+        .then(|| (kv.key.clone(), kv.value.clone()))
 }

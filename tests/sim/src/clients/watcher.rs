@@ -1,5 +1,5 @@
-//! Watchers. Each member has one, which watches the whole store. After a restart of its member it continues with the
-//! next revision.
+//! Watchers. Each member has one, which watches the whole store. After a restart of its member it
+//! continues with the next revision.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +23,8 @@ const CAPACITY: usize = 16;
 /// Time between two attempts to reach the member.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The records of one watcher. After a compaction of revisions that it has not received, it begins a new record,
-/// because the checker allows no gap in a record.
+/// The records of one watcher. After a compaction of revisions that it has not received, it begins
+/// a new record, because the checker allows no gap in a record.
 #[derive(Clone)]
 struct Seen {
     place: Place,
@@ -34,18 +34,31 @@ struct Seen {
 
 impl Seen {
     fn new(place: Place, recording: Recording) -> Self {
-        let seen = Self { place, recording, records: Arc::default() };
+        let seen = Self {
+            place,
+            recording,
+            records: Arc::default(),
+        };
         seen.begin(2);
         seen
     }
 
     fn begin(&self, start: i64) {
         let name = format!("watcher {}", self.place);
-        self.records.lock().push(WatchRecord { name, prefix: String::new(), start, deliveries: Vec::new() });
+        self.records.lock().push(WatchRecord {
+            name,
+            prefix: String::new(),
+            start,
+            deliveries: Vec::new(),
+        });
     }
 
     fn push(&self, delivery: Delivery) {
-        delivery.events.last().into_iter().for_each(|event| self.recording.watched_to(event.revision));
+        delivery
+            .events
+            .last()
+            .into_iter()
+            .for_each(|event| self.recording.watched_to(event.revision));
         let mut records = self.records.lock();
         records.last_mut().expect("begun").deliveries.push(delivery);
     }
@@ -54,7 +67,11 @@ impl Seen {
     fn reached(&self) -> i64 {
         let records = self.records.lock();
         let record = records.last().expect("begun");
-        let last = record.deliveries.iter().rev().find_map(|delivery| delivery.events.last());
+        let last = record
+            .deliveries
+            .iter()
+            .rev()
+            .find_map(|delivery| delivery.events.last());
         last.map_or(record.start - 1, |event| event.revision)
     }
 }
@@ -75,17 +92,30 @@ impl Watchers {
             all.push(seen.clone());
             tasks.spawn(follow(cluster.clone(), place, seen));
         }
-        Self { seen: all, _tasks: tasks }
+        Self {
+            seen: all,
+            _tasks: tasks,
+        }
     }
 
-    /// Returns the lowest of the watchers' last received revisions. Watchers of removed members do not count.
+    /// Returns the lowest of the watchers' last received revisions. Watchers of removed members do
+    /// not count.
     pub(crate) fn reached(&self, cluster: &Cluster) -> i64 {
         let places = cluster.places();
-        self.seen.iter().filter(|seen| places.contains(&seen.place)).map(Seen::reached).min().unwrap_or(0)
+        self.seen
+            .iter()
+            .filter(|seen| places.contains(&seen.place))
+            .map(Seen::reached)
+            .min()
+            .unwrap_or(0)
     }
 
     pub(crate) fn record(&self, recording: &Recording) {
-        for record in self.seen.iter().flat_map(|seen| seen.records.lock().clone()) {
+        for record in self
+            .seen
+            .iter()
+            .flat_map(|seen| seen.records.lock().clone())
+        {
             recording.watch(record);
         }
     }
@@ -104,8 +134,14 @@ async fn follow(cluster: Cluster, place: Place, seen: Seen) {
 async fn follow_process(cluster: &Cluster, place: Place, process: Process, seen: &Seen) {
     let stream = process.handle.watch(CAPACITY);
     let from = seen.reached() + 1;
-    let request = WatchRequest { prev_kv: true, progress_notify: true, ..WatchRequest::new(convert::prefixed("")) };
-    stream.create(request.starting_at(Revision::new(from))).await;
+    let request = WatchRequest {
+        prev_kv: true,
+        progress_notify: true,
+        ..WatchRequest::new(convert::prefixed(""))
+    };
+    stream
+        .create(request.starting_at(Revision::new(from)))
+        .await;
     tokio::select! {
         biased;
         () = process.died() => {}
@@ -121,15 +157,32 @@ async fn record_messages(cluster: &Cluster, place: Place, stream: &WatchStream, 
             WatchMessage::Events(events) => {
                 let events: Vec<_> = events.iter().map(convert::event).collect();
                 let last = events.last().map_or(0, |event| event.revision);
-                trace!(cluster.trace, "{place}>watcher {} events to {last}", events.len());
-                seen.push(Delivery { at, progress: None, events });
+                trace!(
+                    cluster.trace,
+                    "{place}>watcher {} events to {last}",
+                    events.len()
+                );
+                seen.push(Delivery {
+                    at,
+                    progress: None,
+                    events,
+                });
             }
             WatchMessage::Progress { revision, .. } => {
                 let progress = Some(revision.get());
-                seen.push(Delivery { at, progress, events: Vec::new() });
+                seen.push(Delivery {
+                    at,
+                    progress,
+                    events: Vec::new(),
+                });
             }
-            WatchMessage::Compacted { compact_revision, .. } => {
-                trace!(cluster.trace, "{place}>watcher compacted to {compact_revision}");
+            WatchMessage::Compacted {
+                compact_revision, ..
+            } => {
+                trace!(
+                    cluster.trace,
+                    "{place}>watcher compacted to {compact_revision}"
+                );
                 return seen.begin(compact_revision.get());
             }
             WatchMessage::Created { .. } => {}

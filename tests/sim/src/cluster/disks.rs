@@ -1,8 +1,9 @@
-//! Events on members' disks: they are lost, reset to an earlier state, or created from another member's data.
+//! Events on members' disks: they are lost, reset to an earlier state, or created from another
+//! member's data.
 //!
-//! No Raft cluster survives the loss of a majority's disks, or the return of a disk to an earlier state if other
-//! members rely on what it loses. So the simulation does neither: [`Cluster::can_spare`] and
-//! [`Cluster::put_disks_back`] check it first.
+//! No Raft cluster survives the loss of a majority's disks, or the return of a disk to an earlier
+//! state if other members rely on what it loses. So the simulation does neither:
+//! [`Cluster::can_spare`] and [`Cluster::put_disks_back`] check it first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,115 +27,197 @@ const CHUNK_BYTES_MAX: usize = 16 * 1024;
 impl Slot {
     /// Gives the member empty disks.
     pub(super) fn empty(&mut self, seed: u64) {
-        let chance = Rng::for_part(seed, &format!("disk {} after life {}", self.site.place, self.lives));
+        let chance = Rng::for_part(
+            seed,
+            &format!("disk {} after life {}", self.site.place, self.lives),
+        );
         (self.site.disk, self.site.store) = (Disk::new(chance), Store::default());
         (self.site.has_left, self.earlier) = (false, None);
     }
 
     /// Copies the whole state of the member to `store`, committed or not.
     fn salvage(&self, store: &Store) -> RecoveredState {
-        let log = self.site.disk.log_place().open().expect("a log that its member has opened");
-        let salvaged = RecoveredState::of(&log, Arc::new(self.site.store.clone()), Arc::new(store.clone()));
+        let log = self
+            .site
+            .disk
+            .log_place()
+            .open()
+            .expect("a log that its member has opened");
+        let salvaged = RecoveredState::of(
+            &log,
+            Arc::new(self.site.store.clone()),
+            Arc::new(store.clone()),
+        );
         salvaged.expect("a state that its member has opened")
     }
 }
 
 fn info(place: Place) -> MemberInfo {
-    MemberInfo { name: name(place), peer_urls: vec![url(place)], ..MemberInfo::default() }
+    MemberInfo {
+        name: name(place),
+        peer_urls: vec![url(place)],
+        ..MemberInfo::default()
+    }
 }
 
 impl Cluster {
     /// Replaces the disks of a stopped member with empty ones.
     pub(crate) fn lose_disks(&self, place: Place) {
-        if let Some(slot) = self.slots.lock().get_mut(&place).filter(|slot| slot.running.is_none()) {
+        if let Some(slot) = self
+            .slots
+            .lock()
+            .get_mut(&place)
+            .filter(|slot| slot.running.is_none())
+        {
             trace!(self.trace, "{place} has lost its disks");
             slot.empty(self.seed);
         }
     }
 
-    /// Whether a majority keeps its disks if this member loses its own. This must be true for each membership that is
-    /// the newest one in a log.
+    /// Whether a majority keeps its disks if this member loses its own. This must be true for each
+    /// membership that is the newest one in a log.
     pub(crate) fn can_spare(&self, place: Place) -> bool {
         let others = self.other_disks(place);
         let members: Vec<_> = others.iter().filter_map(Disk::member).collect();
-        // While the cluster begins, some disks have only an id. Later, such a disk has lost its data.
-        let has_begun = self.disks().iter().any(|(_, disk)| disk.written().is_some_and(|log| log.reaches(1)));
+        // While the cluster begins, some disks have only an id. Later, such a disk has lost its
+        // data.
+        let has_begun = self
+            .disks()
+            .iter()
+            .any(|(_, disk)| disk.written().is_some_and(|log| log.reaches(1)));
         others.iter().all(|disk| {
             let own = disk.member().and_then(|(cluster, _)| cluster);
             let has_disk = |voter: &MemberId| {
-                members
-                    .iter()
-                    .any(|(cluster, member)| member == voter && (cluster.is_none() && !has_begun || *cluster == own))
+                members.iter().any(|(cluster, member)| {
+                    member == voter && (cluster.is_none() && !has_begun || *cluster == own)
+                })
             };
             let voters = disk.other_voters();
-            voters.peer_urls.keys().filter(|voter| has_disk(voter)).count() >= voters.majority
+            voters
+                .peer_urls
+                .keys()
+                .filter(|voter| has_disk(voter))
+                .count()
+                >= voters.majority
         })
     }
 
-    /// Returns the disks of a stopped member to their state at its last start, if no other member relies on the lost
-    /// part. That is so if all others have all its entries and are in a later term than any in which it voted. The lost
-    /// part must not change the voters either.
+    /// Returns the disks of a stopped member to their state at its last start, if no other member
+    /// relies on the lost part. That is so if all others have all its entries and are in a later
+    /// term than any in which it voted. The lost part must not change the voters either.
     pub(crate) fn put_disks_back(&self, place: Place) {
         let others = self.other_disks(place);
         let mut slots = self.slots.lock();
-        let Some(slot) = slots.get_mut(&place).filter(|slot| slot.running.is_none()) else { return };
-        let (Some((disk, store)), Some(log)) = (slot.earlier.clone(), slot.site.disk.written()) else { return };
+        let Some(slot) = slots.get_mut(&place).filter(|slot| slot.running.is_none()) else {
+            return;
+        };
+        let (Some((disk, store)), Some(log)) = (slot.earlier.clone(), slot.site.disk.written())
+        else {
+            return;
+        };
         let Some(last) = log.last() else { return };
         let has_gone_on = |other: &LogImage| {
-            other.owner.cluster == log.owner.cluster && other.state.term > log.state.term && other.holds(last)
+            other.owner.cluster == log.owner.cluster
+                && other.state.term > log.state.term
+                && other.holds(last)
         };
-        let all_have = others.iter().all(|disk| disk.platter().is_some_and(|other| has_gone_on(&other)));
+        let all_have = others
+            .iter()
+            .all(|disk| disk.platter().is_some_and(|other| has_gone_on(&other)));
         if all_have && disk.other_voters() == slot.site.disk.other_voters() {
-            trace!(self.trace, "the disks of {place}, whose log ends with {last:?}, return to an earlier state");
+            trace!(
+                self.trace,
+                "the disks of {place}, whose log ends with {last:?}, return to an earlier state"
+            );
             (slot.site.disk, slot.site.store) = (disk, store);
         }
     }
 
     fn other_disks(&self, place: Place) -> Vec<Disk> {
-        self.disks().into_iter().filter(|(at, _)| *at != place).map(|(_, disk)| disk).collect()
+        self.disks()
+            .into_iter()
+            .filter(|(at, _)| *at != place)
+            .map(|(_, disk)| disk)
+            .collect()
     }
 
-    /// Makes a stopped member begin a new cluster with its whole state, as `--force-new-cluster` does.
+    /// Makes a stopped member begin a new cluster with its whole state, as `--force-new-cluster`
+    /// does.
     pub(crate) fn go_on_alone(&self, place: Place) {
         let mut slots = self.slots.lock();
-        let Some(slot) = slots.get_mut(&place) else { return };
+        let Some(slot) = slots.get_mut(&place) else {
+            return;
+        };
         trace!(self.trace, "{place} continues alone");
         let store = Store::default();
         let salvaged = slot.salvage(&store);
         slot.empty(self.seed);
         slot.site.store = store;
         let mut rng = Rng::for_part(self.seed, "alone");
-        let identity = Owner { cluster: ClusterId::new(rng.next()), member: MemberId::new(rng.next()) };
-        salvaged.succeed(slot.site.disk.log_place(), identity, info(place), 0).expect("an empty disk");
+        let identity = Owner {
+            cluster: ClusterId::new(rng.next()),
+            member: MemberId::new(rng.next()),
+        };
+        salvaged
+            .succeed(slot.site.disk.log_place(), identity, info(place), 0)
+            .expect("an empty disk");
     }
 
-    /// Adds `member` to the list of members in the settings of the one at `place`. The next start uses it.
+    /// Adds `member` to the list of members in the settings of the one at `place`. The next start
+    /// uses it.
     pub(crate) fn list(&self, place: Place, member: Place) {
-        if let Some(slot) = self.slots.lock().get_mut(&place).filter(|slot| !slot.site.members.contains(&member)) {
+        if let Some(slot) = self
+            .slots
+            .lock()
+            .get_mut(&place)
+            .filter(|slot| !slot.site.members.contains(&member))
+        {
             slot.site.members.push(member);
         }
     }
 
-    /// Writes a backup of one member to the disks of all members, as `snapshot restore` does on each machine. No member
-    /// may run.
+    /// Writes a backup of one member to the disks of all members, as `snapshot restore` does on
+    /// each machine. No member may run.
     pub(crate) fn restore(&self, from: Place) {
         let mut slots = self.slots.lock();
-        trace!(self.trace, "all members are restored from a backup of {from}");
-        let backup = slots[&from].salvage(&Store::default()).export().expect("a whole state");
+        trace!(
+            self.trace,
+            "all members are restored from a backup of {from}"
+        );
+        let backup = slots[&from]
+            .salvage(&Store::default())
+            .export()
+            .expect("a whole state");
         let last = backup.applied().expect("a state of something");
-        let pieces: Vec<_> = backup.chunks(CHUNK_BYTES_MAX).map(|piece| piece.expect("a whole state")).collect();
+        let pieces: Vec<_> = backup
+            .chunks(CHUNK_BYTES_MAX)
+            .map(|piece| piece.expect("a whole state"))
+            .collect();
         let mut rng = Rng::for_part(self.seed, "restored");
         let cluster = ClusterId::new(rng.next());
-        let ids: BTreeMap<Place, MemberId> = slots.keys().map(|place| (*place, MemberId::new(rng.next()))).collect();
+        let ids: BTreeMap<Place, MemberId> = slots
+            .keys()
+            .map(|place| (*place, MemberId::new(rng.next())))
+            .collect();
         let members: BTreeMap<_, _> = ids.iter().map(|(place, id)| (*id, info(*place))).collect();
         for (place, slot) in &mut *slots {
             slot.empty(self.seed);
-            let identity = Owner { cluster, member: ids[place] };
+            let identity = Owner {
+                cluster,
+                member: ids[place],
+            };
             let store = Arc::new(slot.site.store.clone());
-            let restoration = Restoration::new(identity, &members, last, Some(RevisionBump::USUAL), store);
+            let restoration =
+                Restoration::new(identity, &members, last, Some(RevisionBump::USUAL), store);
             let mut restoration = restoration.expect("an empty store");
-            pieces.iter().for_each(|piece| restoration.write(piece.clone()).expect("a piece of a whole state"));
-            restoration.finish(slot.site.disk.log_place()).expect("an empty disk");
+            pieces.iter().for_each(|piece| {
+                restoration
+                    .write(piece.clone())
+                    .expect("a piece of a whole state")
+            });
+            restoration
+                .finish(slot.site.disk.log_place())
+                .expect("an empty disk");
         }
     }
 }

@@ -1,6 +1,6 @@
-//! If a majority cannot call the leader, although its own calls arrive, the others elect a new leader and accept
-//! writes. If fewer than a majority cannot call it, it stays the leader, and the members that can call it accept
-//! writes.
+//! If a majority cannot call the leader, although its own calls arrive, the others elect a new
+//! leader and accept writes. If fewer than a majority cannot call it, it stays the leader, and the
+//! members that can call it accept writes.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use crate::trace::{trace, violation};
 
 use super::stable_leader::leader;
 
-/// Time until there is a new leader: five election timeouts. The old leader needs three and a half to be sure, and its
-/// clock may be slow.
+/// Time until there is a new leader: five election timeouts. The old leader needs three and a half
+/// to be sure, and its clock may be slow.
 const REPLACED: Duration = Duration::from_secs(5);
 
 /// Time for which writes must succeed after that: the old leader must not disturb the new one.
@@ -29,18 +29,33 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// Closes the leader's port for some members in half of the runs, and checks the invariant.
 pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
     let mut rng = Rng::for_part(seed, "closed port");
-    let Some((old, term)) = leader(cluster) else { return };
-    let mut others: Vec<Place> = cluster.places().into_iter().filter(|place| *place != old).collect();
+    let Some((old, term)) = leader(cluster) else {
+        return;
+    };
+    let mut others: Vec<Place> = cluster
+        .places()
+        .into_iter()
+        .filter(|place| *place != old)
+        .collect();
     if others.len() < 2 || rng.once_in(2) {
         return;
     }
     rng.shuffle(&mut others);
     let (cut_off, rest) = others.split_at(rng.index(others.len()) + 1);
     let voters = cluster.voters();
-    let is_replaced = cut_off.iter().filter(|place| voters.contains_key(place)).count() > voters.len() / 2;
-    trace!(cluster.trace, "the port of {old}, which leads, is closed for {cut_off:?}");
+    let is_replaced = cut_off
+        .iter()
+        .filter(|place| voters.contains_key(place))
+        .count()
+        > voters.len() / 2;
+    trace!(
+        cluster.trace,
+        "the port of {old}, which leads, is closed for {cut_off:?}"
+    );
     for other in cut_off {
-        cluster.network.set(*other, old, |link| link.is_closed = true);
+        cluster
+            .network
+            .set(*other, old, |link| link.is_closed = true);
     }
     sleep(REPLACED).await;
     let serving = if is_replaced { &others[..] } else { rest };
@@ -49,16 +64,36 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
     while Instant::now() < end {
         nth += 1;
         for place in serving {
-            let op = Op::Put { key: "closed".to_owned(), value: format!("closed-{nth}-{place}"), lease: 0 };
-            let outcome = ask(cluster, recording, "closed", *place, Request::one(op), PATIENCE).await;
+            let op = Op::Put {
+                key: "closed".to_owned(),
+                value: format!("closed-{nth}-{place}"),
+                lease: 0,
+            };
+            let outcome = ask(
+                cluster,
+                recording,
+                "closed",
+                *place,
+                Request::one(op),
+                PATIENCE,
+            )
+            .await;
             if !matches!(outcome, Outcome::Answered(_)) {
-                violation!(cluster.trace, "closed port", "{place} does not serve while {cut_off:?} cannot call {old}");
+                violation!(
+                    cluster.trace,
+                    "closed port",
+                    "{place} does not serve while {cut_off:?} cannot call {old}"
+                );
             }
         }
         sleep(Duration::from_millis(400)).await;
     }
     if !is_replaced && leader(cluster) != Some((old, term)) {
-        violation!(cluster.trace, "closed port", "{old} has led {term} no longer since {cut_off:?} cannot call it");
+        violation!(
+            cluster.trace,
+            "closed port",
+            "{old} has led {term} no longer since {cut_off:?} cannot call it"
+        );
     }
     cluster.network.heal();
 }

@@ -1,5 +1,5 @@
-//! Committed entries stay. All leaders and all disks have the same committed entry at an index. It is on the disks of a
-//! majority, even if these lose all unsynced data.
+//! Committed entries stay. All leaders and all disks have the same committed entry at an index. It
+//! is on the disks of a majority, even if these lose all unsynced data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,32 +28,51 @@ impl MessageObserver for CommitObserver {
         if let Message::Append(request) | Message::Heartbeat(request) = message
             && let Some(commit) = &request.leader_commit
         {
-            self.0.lock().record(from, wal::LogId { term: commit.term, index: commit.index });
+            self.0.lock().record(
+                from,
+                wal::LogId {
+                    term: commit.term,
+                    index: commit.index,
+                },
+            );
         }
     }
 }
 
 impl Committed {
     pub(crate) fn new(trace: Trace) -> Self {
-        Self { trace, terms: BTreeMap::new() }
+        Self {
+            trace,
+            terms: BTreeMap::new(),
+        }
     }
 
     /// Returns the last entry that is known to be committed.
     pub(crate) fn last(&self) -> Option<wal::LogId> {
-        self.terms.last_key_value().map(|(index, term)| wal::LogId { term: *term, index: *index })
+        self.terms.last_key_value().map(|(index, term)| wal::LogId {
+            term: *term,
+            index: *index,
+        })
     }
 
     fn record(&mut self, place: Place, id: wal::LogId) {
         let known = *self.terms.entry(id.index).or_insert(id.term);
         if known != id.term {
-            violation!(self.trace, "committed", "{place} reports {id:?} as committed, but that entry has term {known}");
+            violation!(
+                self.trace,
+                "committed",
+                "{place} reports {id:?} as committed, but that entry has term {known}"
+            );
         }
     }
 
     /// Checks all disks.
     pub(crate) fn look(&mut self, cluster: &Cluster) {
-        let platters: BTreeMap<Place, Arc<LogImage>> =
-            cluster.disks().into_iter().filter_map(|(place, disk)| Some((place, disk.platter()?))).collect();
+        let platters: BTreeMap<Place, Arc<LogImage>> = cluster
+            .disks()
+            .into_iter()
+            .filter_map(|(place, disk)| Some((place, disk.platter()?)))
+            .collect();
         for (place, image) in &platters {
             if let Some(commit) = image.state.commit {
                 self.record(*place, commit);
@@ -61,7 +80,9 @@ impl Committed {
             }
         }
         let of_voter = |(place, id): (Place, MemberId)| {
-            let platter = platters.get(&place).filter(|image| image.owner.member == id);
+            let platter = platters
+                .get(&place)
+                .filter(|image| image.owner.member == id);
             platter.cloned()
         };
         let platters: Vec<_> = cluster.voters().into_iter().map(of_voter).collect();
@@ -72,7 +93,9 @@ impl Committed {
             // A member that has applied nothing also reports zero.
             let applied = process.handle.status().applied.get();
             if applied > 0 {
-                self.count(&platters, &format!("applied by {place}"), |image| image.reaches(applied));
+                self.count(&platters, &format!("applied by {place}"), |image| {
+                    image.reaches(applied)
+                });
             }
         }
     }
@@ -80,22 +103,43 @@ impl Committed {
     /// Compares the committed entries on a disk with those of other members.
     fn compare(&self, place: Place, image: &LogImage, commit: u64) {
         let mut named = self.terms.iter().peekable();
-        for entry in image.entries.iter().take_while(|entry| entry.index <= commit) {
+        for entry in image
+            .entries
+            .iter()
+            .take_while(|entry| entry.index <= commit)
+        {
             while named.next_if(|(index, _)| **index < entry.index).is_some() {}
-            if named.next_if(|(index, term)| **index == entry.index && **term != entry.term).is_some() {
-                violation!(self.trace, "committed", "{place} committed {:?}", entry.log_id());
+            if named
+                .next_if(|(index, term)| **index == entry.index && **term != entry.term)
+                .is_some()
+            {
+                violation!(
+                    self.trace,
+                    "committed",
+                    "{place} committed {:?}",
+                    entry.log_id()
+                );
             }
         }
     }
 
-    /// Counts the voters whose disks have an entry. A voter that has lost its disk may have had the entry, so it counts
-    /// too.
-    fn count(&self, platters: &[Option<Arc<LogImage>>], what: &str, is_there: impl Fn(&LogImage) -> bool) {
-        let holders = platters.iter().filter(|image| image.as_deref().is_none_or(&is_there)).count();
-        // Half of an even number is enough here, because some members may not have received the last change of the
-        // voters yet.
+    /// Counts the voters whose disks have an entry. A voter that has lost its disk may have had the
+    /// entry, so it counts too.
+    fn count(
+        &self,
+        platters: &[Option<Arc<LogImage>>],
+        what: &str,
+        is_there: impl Fn(&LogImage) -> bool,
+    ) {
+        let holders = platters
+            .iter()
+            .filter(|image| image.as_deref().is_none_or(&is_there))
+            .count();
+        // Half of an even number is enough here, because some members may not have received the
+        // last change of the voters yet.
         if holders * 2 < platters.len() {
-            let (all, last) = (platters.len(), self.last());
+            let all = platters.len();
+            let last = self.last();
             violation!(
                 self.trace,
                 "durable quorum",

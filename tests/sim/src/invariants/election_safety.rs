@@ -16,12 +16,18 @@ pub(crate) struct Leaders {
 
 impl Leaders {
     pub(crate) fn new(trace: Trace) -> Self {
-        Self { trace, of_term: BTreeMap::new() }
+        Self {
+            trace,
+            of_term: BTreeMap::new(),
+        }
     }
 
     fn acted(&mut self, from: Place, request: &AppendRequest) {
         let Some(vote) = &request.vote else { return };
-        let known = *self.of_term.entry(vote.term).or_insert((vote.node_id, from));
+        let known = *self
+            .of_term
+            .entry(vote.term)
+            .or_insert((vote.node_id, from));
         if known != (vote.node_id, from) {
             let term = vote.term;
             violation!(

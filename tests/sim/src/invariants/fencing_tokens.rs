@@ -1,4 +1,5 @@
-//! The fencing tokens of a lock rise, even if another cluster replaces the first one or a backup is restored.
+//! The fencing tokens of a lock rise, even if another cluster replaces the first one or a backup is
+//! restored.
 
 use std::time::Duration;
 
@@ -28,15 +29,23 @@ impl Tokens {
     /// Waits for the lock at a member, checks the token, and releases the lock.
     pub(crate) async fn take(&mut self, cluster: &Cluster, place: Place) {
         let token = loop {
-            let session = SessionRequest::New { ttl: 2, record_prefix: bytes("fenced-by/"), record: Bytes::new() };
+            let session = SessionRequest::New {
+                ttl: 2,
+                record_prefix: bytes("fenced-by/"),
+                record: Bytes::new(),
+            };
             let claim = ClaimRequest::mutex(bytes("fenced/"), session);
             let answer = cluster.ask(place, PATIENCE, |handle| async move {
                 let outcome = handle.locks().claim(Identity::default(), claim).await?;
-                let (ClaimOutcome::Held { claim, .. } | ClaimOutcome::Queued { claim }) = &outcome else {
+                let (ClaimOutcome::Held { claim, .. } | ClaimOutcome::Queued { claim }) = &outcome
+                else {
                     return Ok(None);
                 };
                 let is_held = matches!(outcome, ClaimOutcome::Held { .. });
-                handle.leases().revoke(Identity::default(), claim.lease).await?;
+                handle
+                    .leases()
+                    .revoke(Identity::default(), claim.lease)
+                    .await?;
                 Ok(is_held.then_some(claim.token))
             });
             match answer.await {
@@ -45,7 +54,12 @@ impl Tokens {
             }
         };
         if token <= self.last {
-            violation!(cluster.trace, "fencing tokens", "{place} gives token {token}, after {}", self.last);
+            violation!(
+                cluster.trace,
+                "fencing tokens",
+                "{place} gives token {token}, after {}",
+                self.last
+            );
         }
         self.last = token;
     }

@@ -1,6 +1,6 @@
-//! There is only one cluster. No second one begins while a majority has the disks of the first one, which is always the
-//! case. A member with a different list of first members may create a cluster for itself, but that cluster never has a
-//! leader.
+//! There is only one cluster. No second one begins while a majority has the disks of the first one,
+//! which is always the case. A member with a different list of first members may create a cluster
+//! for itself, but that cluster never has a leader.
 
 use std::collections::BTreeSet;
 
@@ -18,22 +18,41 @@ pub(crate) struct Founded {
 
 impl Founded {
     pub(crate) fn new(trace: Trace) -> Self {
-        Self { trace, led: BTreeSet::new() }
+        Self {
+            trace,
+            led: BTreeSet::new(),
+        }
     }
 
     pub(crate) fn look(&mut self, place: Place, process: &Process) {
         let cluster = process.handle.header().cluster_id;
-        if process.handle.status().leader.is_some() && self.led.insert(cluster) && self.led.len() > 1 {
-            violation!(self.trace, "founded once", "{place} is in a cluster beside another one: {:x?}", self.led);
+        if process.handle.status().leader.is_some()
+            && self.led.insert(cluster)
+            && self.led.len() > 1
+        {
+            violation!(
+                self.trace,
+                "founded once",
+                "{place} is in a cluster beside another one: {:x?}",
+                self.led
+            );
         }
     }
 }
 
-/// Checks that members with equal lists of first members have not begun several clusters, not even one without a leader.
+/// Checks that members with equal lists of first members have not begun several clusters, not even
+/// one without a leader.
 pub(crate) fn look_at_founders(cluster: &Cluster) {
-    let begun: BTreeSet<_> =
-        cluster.processes().iter().map(|(_, process)| process.handle.header().cluster_id).collect();
+    let begun: BTreeSet<_> = cluster
+        .processes()
+        .iter()
+        .map(|(_, process)| process.handle.header().cluster_id)
+        .collect();
     if begun.len() > 1 {
-        violation!(cluster.trace, "founded once", "the first members are in several clusters: {begun:x?}");
+        violation!(
+            cluster.trace,
+            "founded once",
+            "the first members are in several clusters: {begun:x?}"
+        );
     }
 }

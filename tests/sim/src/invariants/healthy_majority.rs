@@ -1,5 +1,6 @@
-//! A majority of voters without failures accepts writes, whatever happens to the other members. These are killed and
-//! disconnected, lose their disks, or are paused for so long that they lose their votes.
+//! A majority of voters without failures accepts writes, whatever happens to the other members.
+//! These are killed and disconnected, lose their disks, or are paused for so long that they lose
+//! their votes.
 
 use std::time::Duration;
 
@@ -17,12 +18,13 @@ use crate::trace::{trace, violation};
 /// Time for which the minority has failures before the majority must accept writes.
 const FAILURES: Duration = Duration::from_secs(10);
 
-/// Least and most seconds for which the minority is paused instead. This happens once in so many runs. A voter that is
-/// silent for a minute by the leader's clock loses its vote.
+/// Least and most seconds for which the minority is paused instead. This happens once in so many
+/// runs. A voter that is silent for a minute by the leader's clock loses its vote.
 const STANDSTILL: (u64, u64) = (68, 80);
 const STANDSTILL_ONCE_IN: u64 = 8;
 
-/// Time limit for a write through each member of the majority. One of the minority may have been the leader until then.
+/// Time limit for a write through each member of the majority. One of the minority may have been
+/// the leader until then.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Causes failures in a minority, checks the majority, and then repairs everything.
@@ -31,14 +33,23 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
     let mut voters: Vec<Place> = cluster.voters().into_keys().collect();
     rng.shuffle(&mut voters);
     voters.truncate(voters.len() / 2 + 1);
-    let others: Vec<Place> = cluster.places().into_iter().filter(|place| !voters.contains(place)).collect();
+    let others: Vec<Place> = cluster
+        .places()
+        .into_iter()
+        .filter(|place| !voters.contains(place))
+        .collect();
     if others.is_empty() {
         return;
     }
-    trace!(cluster.trace, "{others:?} have failures, {voters:?} have none");
+    trace!(
+        cluster.trace,
+        "{others:?} have failures, {voters:?} have none"
+    );
     if rng.once_in(STANDSTILL_ONCE_IN) {
         let time = Duration::from_secs(rng.between(STANDSTILL.0, STANDSTILL.1));
-        others.iter().for_each(|place| cluster.pause(*place, time + PATIENCE));
+        others
+            .iter()
+            .for_each(|place| cluster.pause(*place, time + PATIENCE));
         sleep(time).await;
     } else {
         let end = Instant::now() + FAILURES;
@@ -52,8 +63,20 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
             let mut nth = 0;
             loop {
                 nth += 1;
-                let op = Op::Put { key: "majority".to_owned(), value: format!("majority-{place}-{nth}"), lease: 0 };
-                let outcome = ask(cluster, recording, "majority", place, Request::one(op), PATIENCE / 3).await;
+                let op = Op::Put {
+                    key: "majority".to_owned(),
+                    value: format!("majority-{place}-{nth}"),
+                    lease: 0,
+                };
+                let outcome = ask(
+                    cluster,
+                    recording,
+                    "majority",
+                    place,
+                    Request::one(op),
+                    PATIENCE / 3,
+                )
+                .await;
                 if matches!(outcome, Outcome::Answered(_)) {
                     return;
                 }
@@ -70,7 +93,10 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
     }
     cluster.network.heal();
     cluster.resume();
-    if timeout(RECOVERY, all_serve(cluster, recording)).await.is_err() {
+    if timeout(RECOVERY, all_serve(cluster, recording))
+        .await
+        .is_err()
+    {
         violation!(
             cluster.trace,
             "healthy majority",
@@ -79,8 +105,8 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
     }
 }
 
-/// Causes or ends one failure in the minority. Its members can still reach each other while they are disconnected from
-/// the majority.
+/// Causes or ends one failure in the minority. Its members can still reach each other while they
+/// are disconnected from the majority.
 fn cause_failure(rng: &mut Rng, cluster: &Cluster, majority: &[Place], others: &[Place]) {
     let victim = rng.pick(others);
     match rng.between(0, 6) {
@@ -96,8 +122,12 @@ fn cause_failure(rng: &mut Rng, cluster: &Cluster, majority: &[Place], others: &
         3 => {
             let (inward, outward) = rng.pick(&[(true, true), (true, false), (false, true)]);
             for place in majority {
-                cluster.network.set(*place, victim, |link| link.is_cut = inward);
-                cluster.network.set(victim, *place, |link| link.is_cut = outward);
+                cluster
+                    .network
+                    .set(*place, victim, |link| link.is_cut = inward);
+                cluster
+                    .network
+                    .set(victim, *place, |link| link.is_cut = outward);
             }
         }
         4 => cluster.network.heal(),

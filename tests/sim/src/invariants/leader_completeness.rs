@@ -1,4 +1,5 @@
-//! Leader completeness: the leader of a new term has all entries that were committed before, durably on its disk.
+//! Leader completeness: the leader of a new term has all entries that were committed before,
+//! durably on its disk.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,21 +21,47 @@ pub(crate) struct NewLeaders {
 
 impl NewLeaders {
     pub(crate) fn new(cluster: Cluster, committed: Arc<Mutex<Committed>>) -> Self {
-        Self { cluster, committed, known: BTreeSet::new() }
+        Self {
+            cluster,
+            committed,
+            known: BTreeSet::new(),
+        }
     }
 }
 
 impl MessageObserver for NewLeaders {
     fn sent(&mut self, from: Place, _to: Place, message: &Message<'_>) {
-        let (Message::Append(request) | Message::Heartbeat(request)) = message else { return };
-        let Some(vote) = request.vote.as_ref().filter(|vote| self.known.insert(vote.term)) else { return };
-        // The last entry that an earlier leader reports as committed is older than the vote for this one.
-        let Some(last) = self.committed.lock().last().filter(|last| last.term < vote.term) else { return };
-        let Some(disk) = self.cluster.disk(from) else { return };
+        let (Message::Append(request) | Message::Heartbeat(request)) = message else {
+            return;
+        };
+        let Some(vote) = request
+            .vote
+            .as_ref()
+            .filter(|vote| self.known.insert(vote.term))
+        else {
+            return;
+        };
+        // The last entry that an earlier leader reports as committed is older than the vote for
+        // this one.
+        let Some(last) = self
+            .committed
+            .lock()
+            .last()
+            .filter(|last| last.term < vote.term)
+        else {
+            return;
+        };
+        let Some(disk) = self.cluster.disk(from) else {
+            return;
+        };
         let holds = disk.platter().is_some_and(|log| log.holds(last));
         if !holds {
             let term = vote.term;
-            violation!(self.cluster.trace, "leader completeness", "{from} leads term {term} without {last:?}");
+            violation!(
+                self.cluster.trace,
+                "leader completeness",
+                "{from} leads term {term} without {last:?}"
+            );
         }
     }
 }

@@ -25,21 +25,36 @@ struct Seen {
 
 impl LeaseKeys {
     pub(crate) fn new(trace: Trace) -> Self {
-        Self { trace, seen: BTreeMap::new() }
+        Self {
+            trace,
+            seen: BTreeMap::new(),
+        }
     }
 
-    /// Checks the keys of one member. The member applies nothing meanwhile, because this function never waits for
-    /// another task.
+    /// Checks the keys of one member. The member applies nothing meanwhile, because this function
+    /// never waits for another task.
     pub(crate) async fn look(&mut self, place: Place, process: &Process) {
-        let (life, applied) = (process.life.clone(), process.handle.status().applied.get());
+        let life = process.life.clone();
+        let applied = process.handle.status().applied.get();
         let leases: BTreeSet<LeaseId> = process.handle.leases().list().into_iter().collect();
         let seen = self.seen.get(&place);
-        if seen.is_some_and(|seen| seen.life.is(&life) && seen.applied == applied && seen.leases == leases) {
+        if seen.is_some_and(|seen| {
+            seen.life.is(&life) && seen.applied == applied && seen.leases == leases
+        }) {
             return;
         }
-        let all = RangeRequest { serializable: true, ..RangeRequest::new(prefixed("lease/")) };
-        let Ok(response) = process.handle.range(&Identity::default(), all).await else { return };
-        for kv in response.kvs.iter().filter(|kv| kv.lease.is_some() && !leases.contains(&kv.lease)) {
+        let all = RangeRequest {
+            serializable: true,
+            ..RangeRequest::new(prefixed("lease/"))
+        };
+        let Ok(response) = process.handle.range(&Identity::default(), all).await else {
+            return;
+        };
+        for kv in response
+            .kvs
+            .iter()
+            .filter(|kv| kv.lease.is_some() && !leases.contains(&kv.lease))
+        {
             violation!(
                 self.trace,
                 "lease keys",
@@ -48,6 +63,13 @@ impl LeaseKeys {
                 kv.lease.get()
             );
         }
-        self.seen.insert(place, Seen { life, applied, leases });
+        self.seen.insert(
+            place,
+            Seen {
+                life,
+                applied,
+                leases,
+            },
+        );
     }
 }

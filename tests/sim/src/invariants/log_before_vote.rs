@@ -1,5 +1,5 @@
-//! A member has most of the committed entries before it becomes a voter. A voter without them would count for the
-//! majority, but could not help to commit entries.
+//! A member has most of the committed entries before it becomes a voter. A voter without them would
+//! count for the majority, but could not help to commit entries.
 
 use std::collections::BTreeSet;
 
@@ -19,19 +19,36 @@ impl Voters {
     pub(crate) fn look(&mut self, cluster: &Cluster, last: Option<wal::LogId>) {
         // The first voters begin the cluster with empty logs.
         if self.known.is_empty() && !cluster.voters().is_empty() {
-            self.known = cluster.disks().iter().filter_map(|(_, disk)| Some(disk.member()?.1)).collect();
+            self.known = cluster
+                .disks()
+                .iter()
+                .filter_map(|(_, disk)| Some(disk.member()?.1))
+                .collect();
         }
         for (place, id) in cluster.voters() {
             if !self.known.insert(id) {
                 continue;
             }
-            // If the member is down or has lost its disk in the meantime, there is nothing to check.
-            let log = cluster.disk(place).and_then(|disk| disk.written()).filter(|log| log.owner.member == id);
-            let Some(((log, process), last)) = log.zip(cluster.process(place)).zip(last) else { continue };
+            // If the member is down or has lost its disk in the meantime, there is nothing to
+            // check.
+            let log = cluster
+                .disk(place)
+                .and_then(|disk| disk.written())
+                .filter(|log| log.owner.member == id);
+            let Some(((log, process), last)) = log.zip(cluster.process(place)).zip(last) else {
+                continue;
+            };
             // After the member has fetched a state, its log can be empty for a while.
-            let end = log.last().map_or(0, |end| end.index).max(process.handle.status().applied.get());
+            let end = log
+                .last()
+                .map_or(0, |end| end.index)
+                .max(process.handle.status().applied.get());
             if end * 2 < last.index {
-                violation!(cluster.trace, "log before vote", "{place} votes with entries up to {end} of {last:?}");
+                violation!(
+                    cluster.trace,
+                    "log before vote",
+                    "{place} votes with entries up to {end} of {last:?}"
+                );
             }
         }
     }

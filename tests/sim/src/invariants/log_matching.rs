@@ -1,5 +1,5 @@
-//! Log matching: entries with the same term and index have the same bytes and the same predecessor, on all disks and in all messages. So two logs
-//! with a common entry are equal up to this entry.
+//! Log matching: entries with the same term and index have the same bytes and the same predecessor,
+//! on all disks and in all messages. So two logs with a common entry are equal up to this entry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use crate::message::{Message, MessageObserver};
 use crate::network::Place;
 use crate::trace::{Trace, violation};
 
-/// Identity of an entry: its log, term and index. Entries on disks belong to the log of a cluster. Entries in messages are a log of their own,
-/// because their payload has a different encoding.
+/// Identity of an entry: its log, term and index. Entries on disks belong to the log of a cluster.
+/// Entries in messages are a log of their own, because their payload has a different encoding.
 type Id = (Log, u64, u64);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +54,11 @@ impl MessageObserver for EntryObserver {
 
 impl Entries {
     pub(crate) fn new(trace: Trace) -> Self {
-        Self { trace, seen: BTreeMap::new(), read: BTreeMap::new() }
+        Self {
+            trace,
+            seen: BTreeMap::new(),
+            read: BTreeMap::new(),
+        }
     }
 
     fn record_request(&mut self, from: Place, request: &AppendRequest) {
@@ -69,7 +73,9 @@ impl Entries {
     /// Checks the written entries of every log.
     pub(crate) fn read(&mut self, cluster: &Cluster) {
         for (place, disk) in cluster.disks() {
-            let Some(image) = disk.written() else { continue };
+            let Some(image) = disk.written() else {
+                continue;
+            };
             let read = self.read.insert(place, Arc::clone(&image));
             if read.as_ref().is_some_and(|read| Arc::ptr_eq(read, &image)) {
                 continue;
@@ -78,7 +84,12 @@ impl Entries {
             for entry in &image.entries {
                 // Entries that were compared before are skipped.
                 if read.as_ref().and_then(|read| read.entry(entry.index)) != Some((before, entry)) {
-                    self.record(place, (Log::Of(image.owner.cluster), entry.term, entry.index), &entry.payload, before);
+                    self.record(
+                        place,
+                        (Log::Of(image.owner.cluster), entry.term, entry.index),
+                        &entry.payload,
+                        before,
+                    );
                 }
                 before = Some(entry.term);
             }
@@ -86,11 +97,23 @@ impl Entries {
     }
 
     fn record(&mut self, place: Place, id: Id, payload: &[u8], before: Option<u64>) {
-        let bytes = payload.iter().fold(1_u32, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193));
-        let known = self.seen.entry(id).or_insert(Entry { bytes, before, first: place });
-        if known.bytes != bytes || (known.before.is_some() && before.is_some() && known.before != before) {
+        let bytes = payload.iter().fold(1_u32, |hash, byte| {
+            (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
+        });
+        let known = self.seen.entry(id).or_insert(Entry {
+            bytes,
+            before,
+            first: place,
+        });
+        if known.bytes != bytes
+            || (known.before.is_some() && before.is_some() && known.before != before)
+        {
             let first = known.first;
-            violation!(self.trace, "log matching", "{place} has another entry {id:?} than {first}");
+            violation!(
+                self.trace,
+                "log matching",
+                "{place} has another entry {id:?} than {first}"
+            );
         }
         known.before = known.before.or(before);
     }

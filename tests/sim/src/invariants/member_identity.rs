@@ -1,5 +1,6 @@
-//! A member id belongs to one disk. The log on this disk never loses committed entries, unless the disk returned to an
-//! earlier state. `cluster` checks that a member gives up its data only for a reason.
+//! A member id belongs to one disk. The log on this disk never loses committed entries, unless the
+//! disk returned to an earlier state. `cluster` checks that a member gives up its data only for a
+//! reason.
 
 use std::collections::BTreeMap;
 
@@ -25,16 +26,31 @@ impl Identities {
     /// Checks all disks. `last` is the last entry that is known to be committed.
     pub(crate) fn look(&mut self, cluster: &Cluster, last: Option<wal::LogId>) {
         for (place, disk) in cluster.disks() {
-            let Some(image) = disk.platter() else { continue };
+            let Some(image) = disk.platter() else {
+                continue;
+            };
             let id = image.owner.member;
             let before = self.seen.remove(&id);
-            let is_same = before.as_ref().is_some_and(|observed| observed.disk.is(&disk));
+            let is_same = before
+                .as_ref()
+                .is_some_and(|observed| observed.disk.is(&disk));
             if before.is_some() && !is_same && !disk.is_copy {
-                violation!(cluster.trace, "member identity", "{place} has the id {:x}, whose disk was lost", id.get());
+                violation!(
+                    cluster.trace,
+                    "member identity",
+                    "{place} has the id {:x}, whose disk was lost",
+                    id.get()
+                );
             }
-            let held = before.filter(|_| is_same).and_then(|observed| observed.held);
+            let held = before
+                .filter(|_| is_same)
+                .and_then(|observed| observed.held);
             if let Some(held) = held.filter(|held| !image.holds(*held)) {
-                violation!(cluster.trace, "member identity", "{place} has lost {held:?}, which is committed");
+                violation!(
+                    cluster.trace,
+                    "member identity",
+                    "{place} has lost {held:?}, which is committed"
+                );
             }
             let held = last.filter(|last| image.holds(*last)).or(held);
             self.seen.insert(id, Observed { disk, held });

@@ -1,7 +1,8 @@
-//! Invariants that must hold at all times, one in each file, and the events at which each is checked.
+//! Invariants that must hold at all times, one in each file, and the events at which each is
+//! checked.
 //!
-//! Those about Raft observe the network. Those about members check them every few milliseconds of virtual time. Those
-//! about disks read the data that a power failure at this moment would leave.
+//! Those about Raft observe the network. Those about members check them every few milliseconds of
+//! virtual time. Those about disks read the data that a power failure at this moment would leave.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,15 +33,15 @@ pub(crate) mod stable_voters;
 /// Interval of the checks of members.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Number of these checks for each check of the voters. It must be small, because a member that gets its vote too early
-/// soon catches up.
+/// Number of these checks for each check of the voters. It must be small, because a member that
+/// gets its vote too early soon catches up.
 const VOTERS_EVERY: u32 = 5;
 
 /// Interval of the expensive checks.
 const LOOK_CLOSELY: Duration = Duration::from_millis(200);
 
-/// Number of these checks for each comparison of all states. The comparison is the most expensive check, and a
-/// difference never disappears.
+/// Number of these checks for each comparison of all states. The comparison is the most expensive
+/// check, and a difference never disappears.
 const COMPARE_EVERY: u32 = 5;
 
 /// The state of all invariants.
@@ -51,7 +52,8 @@ pub(crate) struct Invariants {
 }
 
 impl Invariants {
-    /// Begins to watch a cluster, before its first member starts. The observers of an earlier one get no more events.
+    /// Begins to watch a cluster, before its first member starts. The observers of an earlier one
+    /// get no more events.
     pub(crate) fn watch(cluster: &Cluster) -> Self {
         let trace = &cluster.trace;
         cluster.network.forget_observers();
@@ -59,14 +61,30 @@ impl Invariants {
         let committed = Arc::new(Mutex::new(committed::Committed::new(trace.clone())));
         let new_leaders = leader_completeness::NewLeaders::new(cluster.clone(), committed.clone());
         cluster.network.observe(Box::new(new_leaders));
-        cluster.network.observe(Box::new(committed::CommitObserver(committed.clone())));
-        cluster.network.observe(Box::new(election_safety::Leaders::new(trace.clone())));
-        cluster.network.observe(Box::new(one_vote::Votes::new(trace.clone())));
-        cluster.network.observe(Box::new(log_matching::EntryObserver(entries.clone())));
+        cluster
+            .network
+            .observe(Box::new(committed::CommitObserver(committed.clone())));
+        cluster
+            .network
+            .observe(Box::new(election_safety::Leaders::new(trace.clone())));
+        cluster
+            .network
+            .observe(Box::new(one_vote::Votes::new(trace.clone())));
+        cluster
+            .network
+            .observe(Box::new(log_matching::EntryObserver(entries.clone())));
         let mut looking = JoinSet::new();
         looking.spawn(look(cluster.clone(), committed.clone()));
-        looking.spawn(look_closely(cluster.clone(), entries.clone(), committed.clone()));
-        Self { entries, committed, _looking: looking }
+        looking.spawn(look_closely(
+            cluster.clone(),
+            entries.clone(),
+            committed.clone(),
+        ));
+        Self {
+            entries,
+            committed,
+            _looking: looking,
+        }
     }
 }
 

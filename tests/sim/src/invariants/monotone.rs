@@ -1,5 +1,6 @@
-//! The term of a member never falls as long as it keeps its disk, not even after a crash. Its commit index, applied
-//! index and revision never fall until its process ends. It applies only committed entries.
+//! The term of a member never falls as long as it keeps its disk, not even after a crash. Its
+//! commit index, applied index and revision never fall until its process ends. It applies only
+//! committed entries.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,10 @@ struct Seen {
 
 impl Monotone {
     pub(crate) fn new(trace: Trace) -> Self {
-        Self { trace, seen: BTreeMap::new() }
+        Self {
+            trace,
+            seen: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn look(&mut self, place: Place, process: &Process) {
@@ -41,20 +45,43 @@ impl Monotone {
             revision: process.handle.revision().get(),
         };
         if now.applied > now.committed {
-            violation!(self.trace, "monotone", "{place} applied {} of {}", now.applied, now.committed);
+            violation!(
+                self.trace,
+                "monotone",
+                "{place} applied {} of {}",
+                now.applied,
+                now.committed
+            );
         }
         if let Some(before) = self.seen.get(&place) {
             if now.term < before.term && now.disk.is(&before.disk) {
-                violation!(self.trace, "monotone", "the term of {place} fell from {} to {}", before.term, now.term);
+                violation!(
+                    self.trace,
+                    "monotone",
+                    "the term of {place} fell from {} to {}",
+                    before.term,
+                    now.term
+                );
             }
             let is_same_life = before.life.is(&now.life);
             let pairs = [
                 ("commit", before.committed, now.committed),
                 ("applied", before.applied, now.applied),
-                ("revision", before.revision.unsigned_abs(), now.revision.unsigned_abs()),
+                (
+                    "revision",
+                    before.revision.unsigned_abs(),
+                    now.revision.unsigned_abs(),
+                ),
             ];
-            for (what, before, now) in pairs.into_iter().filter(|(_, before, now)| is_same_life && now < before) {
-                violation!(self.trace, "monotone", "the {what} of {place} fell from {before} to {now}");
+            for (what, before, now) in pairs
+                .into_iter()
+                .filter(|(_, before, now)| is_same_life && now < before)
+            {
+                violation!(
+                    self.trace,
+                    "monotone",
+                    "the {what} of {place} fell from {before} to {now}"
+                );
             }
         }
         self.seen.insert(place, now);

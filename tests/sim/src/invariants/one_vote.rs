@@ -1,4 +1,5 @@
-//! A member votes for only one candidate in each term, even if it loses all unsynced data in between.
+//! A member votes for only one candidate in each term, even if it loses all unsynced data in
+//! between.
 
 use std::collections::BTreeMap;
 
@@ -14,19 +15,34 @@ pub(crate) struct Votes {
 
 impl Votes {
     pub(crate) fn new(trace: Trace) -> Self {
-        Self { trace, granted: BTreeMap::new() }
+        Self {
+            trace,
+            granted: BTreeMap::new(),
+        }
     }
 }
 
 impl MessageObserver for Votes {
     fn sent(&mut self, from: Place, _to: Place, message: &Message<'_>) {
-        let Message::VoteAnswer(request, response) = message else { return };
-        let Some(vote) = request.vote.as_ref().filter(|_| response.granted) else { return };
+        let Message::VoteAnswer(request, response) = message else {
+            return;
+        };
+        let Some(vote) = request.vote.as_ref().filter(|_| response.granted) else {
+            return;
+        };
         let voter = request.header.map_or(0, |header| header.to);
-        let first = *self.granted.entry((voter, vote.term)).or_insert(vote.node_id);
+        let first = *self
+            .granted
+            .entry((voter, vote.term))
+            .or_insert(vote.node_id);
         if first != vote.node_id {
-            let (term, second) = (vote.term, vote.node_id);
-            violation!(self.trace, "one vote", "{from} grants its vote of {term} to {second:x}, after {first:x}");
+            let term = vote.term;
+            let second = vote.node_id;
+            violation!(
+                self.trace,
+                "one vote",
+                "{from} grants its vote of {term} to {second:x}, after {first:x}"
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The membership settles in the best state: the number of voters is odd unless every member votes, and no dead member
-//! keeps its vote while a spare member is ready.
+//! The membership settles in the best state: the number of voters is odd unless every member votes,
+//! and no dead member keeps its vote while a spare member is ready.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,14 +11,15 @@ use tokio::time::{sleep, timeout};
 use crate::cluster::Cluster;
 use crate::trace::violation;
 
-/// Time limit. A dead voter loses its vote after a minute by the leader's clock. All other changes take seconds.
+/// Time limit. A dead voter loses its vote after a minute by the leader's clock. All other changes
+/// take seconds.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// Interval of the checks.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Waits until the voters are stable. This takes long only if a member has left for ever and another one can replace
-/// it.
+/// Waits until the voters are stable. This takes long only if a member has left for ever and
+/// another one can replace it.
 pub(crate) async fn look(cluster: &Cluster) {
     let rest = async {
         while !are_at_rest(cluster) {
@@ -26,17 +27,29 @@ pub(crate) async fn look(cluster: &Cluster) {
         }
     };
     if timeout(PATIENCE, rest).await.is_err() {
-        violation!(cluster.trace, "stable voters", "the voters do not change any more: {:?}", cluster.members());
+        violation!(
+            cluster.trace,
+            "stable voters",
+            "the voters do not change any more: {:?}",
+            cluster.members()
+        );
     }
 }
 
 fn are_at_rest(cluster: &Cluster) -> bool {
-    let running = cluster.processes().into_iter().map(|(_, process)| process.handle.header().member_id);
+    let running = cluster
+        .processes()
+        .into_iter()
+        .map(|(_, process)| process.handle.header().member_id);
     let running: BTreeSet<MemberId> = running.collect();
     let members = cluster.members();
     let voters: Vec<_> = members.iter().filter(|member| member.votes).collect();
-    let may_vote = members.iter().filter(|member| !member.votes && member.info.voting_role != VotingRole::Learner);
-    let spares = may_vote.filter(|member| running.contains(&member.id)).count();
+    let may_vote = members
+        .iter()
+        .filter(|member| !member.votes && member.info.voting_role != VotingRole::Learner);
+    let spares = may_vote
+        .filter(|member| running.contains(&member.id))
+        .count();
     let are_alive = voters.iter().all(|member| running.contains(&member.id));
     // With one more voter, an odd number becomes even. The cluster would not survive more failures.
     !voters.is_empty() && (spares == 0 || spares == 1 && are_alive && voters.len() % 2 == 1)

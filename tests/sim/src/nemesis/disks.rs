@@ -12,13 +12,13 @@ use crate::network::Place;
 use crate::scenario::Scenario;
 use crate::trace::trace;
 
-/// Time between the losses of two disks. It is longer than any message is in transit, so members agree only with
-/// members that still have their data.
+/// Time between the losses of two disks. It is longer than any message is in transit, so members
+/// agree only with members that still have their data.
 const LOSS_PAUSE: Duration = Duration::from_secs(2);
 
 impl Nemesis {
-    /// Deletes the disks of a member before its restart, or returns them to an earlier state, or does nothing. To
-    /// disable a fault, change its numbers to values that are never drawn.
+    /// Deletes the disks of a member before its restart, or returns them to an earlier state, or
+    /// does nothing. To disable a fault, change its numbers to values that are never drawn.
     pub(super) fn exchange_disks(&mut self, place: Place) {
         if self.scenario != Scenario::LostDisks || Instant::now() < self.next_loss {
             return;
@@ -30,7 +30,8 @@ impl Nemesis {
         }
     }
 
-    /// Deletes the disks of a member. The new one is sometimes slow, so the member copies the log for a while.
+    /// Deletes the disks of a member. The new one is sometimes slow, so the member copies the log
+    /// for a while.
     fn lose_disks(&mut self, place: Place) {
         if self.cluster.can_spare(place) {
             self.cluster.lose_disks(place);
@@ -43,15 +44,22 @@ impl Nemesis {
         }
     }
 
-    /// Makes one member lose its disks while all members begin the cluster. Another member asks it so slowly that the
-    /// answer comes after this loss. By then, the answers of the others are out of date: they may have a cluster, but
-    /// these two members do not get their calls.
+    /// Makes one member lose its disks while all members begin the cluster. Another member asks it
+    /// so slowly that the answer comes after this loss. By then, the answers of the others are out
+    /// of date: they may have a cluster, but these two members do not get their calls.
     pub(super) async fn disturb_founders(&mut self) {
         let mut places = self.cluster.places();
         self.rng.shuffle(&mut places);
-        let [late, victim, others @ ..] = &places[..] else { return };
-        trace!(self.cluster.trace, "nemesis slows calls from {late} to {victim}, and deletes the disks of {victim}");
-        self.cluster.network.set(*late, *victim, |link| link.delay = (900, 970));
+        let [late, victim, others @ ..] = &places[..] else {
+            return;
+        };
+        trace!(
+            self.cluster.trace,
+            "nemesis slows calls from {late} to {victim}, and deletes the disks of {victim}"
+        );
+        self.cluster
+            .network
+            .set(*late, *victim, |link| link.delay = (900, 970));
         sleep(Duration::from_millis(self.rng.between(400, 850))).await;
         self.cluster.kill(*victim, Death::Killed);
         self.lose_disks(*victim);

@@ -1,5 +1,5 @@
-//! Faults of members besides those of the network and of the log's disk: pauses, and stores that are lost, are full or
-//! fail.
+//! Faults of members besides those of the network and of the log's disk: pauses, and stores that
+//! are lost, are full or fail.
 
 use std::time::Duration;
 
@@ -18,10 +18,14 @@ impl Nemesis {
         }
     }
 
-    /// Pauses one member or all of them. The pause is shorter than a heartbeat interval, shorter or longer than an
-    /// election, or longer than a lease.
+    /// Pauses one member or all of them. The pause is shorter than a heartbeat interval, shorter or
+    /// longer than an election, or longer than a lease.
     fn pause(&mut self) {
-        let victims = if self.rng.once_in(4) { self.cluster.places() } else { vec![self.victim()] };
+        let victims = if self.rng.once_in(4) {
+            self.cluster.places()
+        } else {
+            vec![self.victim()]
+        };
         let most = self.rng.pick(&[30, 300, 1500, 7000]);
         for victim in victims {
             let time = Duration::from_millis(self.rng.between(most / 3, most));
@@ -29,22 +33,27 @@ impl Nemesis {
         }
     }
 
-    /// Kills a member, and deletes or damages its store. It is always the same member, because the stores of the others
-    /// must keep what the logs no longer have.
+    /// Kills a member, and deletes or damages its store. It is always the same member, because the
+    /// stores of the others must keep what the logs no longer have.
     fn lose_a_store(&mut self) {
-        let [victim, _, ..] = &self.cluster.places()[..] else { return };
+        let [victim, _, ..] = &self.cluster.places()[..] else {
+            return;
+        };
         let death = self.death();
         self.cluster.kill(*victim, death);
         self.cluster.lose_store(*victim, self.rng.index(2));
     }
 
     fn fail_a_store(&mut self) {
-        let (victim, survival) = (self.victim(), self.survival());
-        self.cluster.fail_store(victim, self.rng.index(PARTITION_STARTS.len() + 1), survival);
+        let victim = self.victim();
+        let survival = self.survival();
+        self.cluster
+            .fail_store(victim, self.rng.index(PARTITION_STARTS.len() + 1), survival);
     }
 
-    /// Fills the store of a member until the first repair. This happens only at the beginning of a run: such a member
-    /// transfers the leadership, perhaps a second later, but at the end of a run the leader must stay.
+    /// Fills the store of a member until the first repair. This happens only at the beginning of a
+    /// run: such a member transfers the leadership, perhaps a second later, but at the end of a run
+    /// the leader must stay.
     pub(super) fn fill_a_store(&mut self) {
         let victim = self.one();
         self.cluster.fill_store(victim);

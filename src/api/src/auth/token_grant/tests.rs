@@ -52,44 +52,127 @@ fn scopes_say_what_and_places_where() {
         "locks:acquire elections:read openid",
         r#"[{"ns": "pay", "kinds": ["locks"], "prefix": "orders/"}, {"ns": "shop", "verbs": ["read"]}]"#,
     );
-    assert_eq!((token_grant.identity.user.as_str(), token_grant.home.as_str()), ("https://a#billing", "pay"));
-    for key in ["/pay/locks/orders%2F7/1f", "/pay/rw-locks/orders%2F7/read/1f", "/pay/_sessions/1f"] {
-        assert!(may(&token_grant, Right::TakePart, key) && may(&token_grant, Right::Read, key), "{key}");
+    assert_eq!(
+        (
+            token_grant.identity.user.as_str(),
+            token_grant.home.as_str()
+        ),
+        ("https://a#billing", "pay")
+    );
+    for key in [
+        "/pay/locks/orders%2F7/1f",
+        "/pay/rw-locks/orders%2F7/read/1f",
+        "/pay/_sessions/1f",
+    ] {
+        assert!(
+            may(&token_grant, Right::TakePart, key) && may(&token_grant, Right::Read, key),
+            "{key}"
+        );
         assert!(!may(&token_grant, Right::Write, key), "{key}");
     }
-    for key in ["/shop/locks/a/1f", "/shop/elections/a/1f", "/shop/_sessions/1f"] {
-        assert!(may(&token_grant, Right::Read, key) && !may(&token_grant, Right::TakePart, key), "{key}");
+    for key in [
+        "/shop/locks/a/1f",
+        "/shop/elections/a/1f",
+        "/shop/_sessions/1f",
+    ] {
+        assert!(
+            may(&token_grant, Right::Read, key) && !may(&token_grant, Right::TakePart, key),
+            "{key}"
+        );
     }
-    for key in
-        ["/pay/locks/other/1f", "/pay/elections/orders%2F/1f", "/pay/kv/a", "/shop/kv/a", "/default/locks/a/1f", "a"]
-    {
+    for key in [
+        "/pay/locks/other/1f",
+        "/pay/elections/orders%2F/1f",
+        "/pay/kv/a",
+        "/shop/kv/a",
+        "/default/locks/a/1f",
+        "a",
+    ] {
         assert!(!may(&token_grant, Right::Read, key), "{key}");
     }
 }
 
 #[test]
 fn each_verb_has_its_rights() {
-    let all = [Right::Read, Right::Write, Right::TakePart, Right::Acknowledge, Right::Edit, Right::Publish];
+    let all = [
+        Right::Read,
+        Right::Write,
+        Right::TakePart,
+        Right::Acknowledge,
+        Right::Edit,
+        Right::Publish,
+    ];
     for (scope, key, rights) in [
-        ("sync:acquire", "/a/queues/x/1", &[Right::Read, Right::TakePart][..]),
-        ("sync:acquire", "/a/_meta/queues/x/holds/1", &[Right::Read, Right::TakePart]),
-        ("sync:acquire", "/a/semaphores/x/claims/1f", &[Right::Read, Right::TakePart]),
-        ("locks:admin", "/a/locks/x/1f", &[Right::Read, Right::Write, Right::TakePart]),
-        ("locks:admin", "/a/_sessions/1f", &[Right::Read, Right::Write, Right::TakePart]),
-        ("config:read", "/a/config/x/y/latest", &[Right::Read, Right::Acknowledge]),
-        ("config:read", "/a/_sessions/1f", &[Right::Read, Right::TakePart]),
-        ("config:write", "/a/config/x/y/items/z", &[Right::Read, Right::Acknowledge, Right::Edit]),
-        ("config:publish", "/a/config/x/y/items/z", &[Right::Read, Right::Acknowledge, Right::Publish]),
-        ("config:admin", "/a/_sessions/1f", &[Right::Read, Right::TakePart]),
+        (
+            "sync:acquire",
+            "/a/queues/x/1",
+            &[Right::Read, Right::TakePart][..],
+        ),
+        (
+            "sync:acquire",
+            "/a/_meta/queues/x/holds/1",
+            &[Right::Read, Right::TakePart],
+        ),
+        (
+            "sync:acquire",
+            "/a/semaphores/x/claims/1f",
+            &[Right::Read, Right::TakePart],
+        ),
+        (
+            "locks:admin",
+            "/a/locks/x/1f",
+            &[Right::Read, Right::Write, Right::TakePart],
+        ),
+        (
+            "locks:admin",
+            "/a/_sessions/1f",
+            &[Right::Read, Right::Write, Right::TakePart],
+        ),
+        (
+            "config:read",
+            "/a/config/x/y/latest",
+            &[Right::Read, Right::Acknowledge],
+        ),
+        (
+            "config:read",
+            "/a/_sessions/1f",
+            &[Right::Read, Right::TakePart],
+        ),
+        (
+            "config:write",
+            "/a/config/x/y/items/z",
+            &[Right::Read, Right::Acknowledge, Right::Edit],
+        ),
+        (
+            "config:publish",
+            "/a/config/x/y/items/z",
+            &[Right::Read, Right::Acknowledge, Right::Publish],
+        ),
+        (
+            "config:admin",
+            "/a/_sessions/1f",
+            &[Right::Read, Right::TakePart],
+        ),
         ("locks:admin", "/a/_notices/1f", &[]),
         ("kv:write", "/a/kv/x", &[Right::Read, Right::Write]),
-        ("kv:write", "/a/_sessions/1f", &[Right::Read, Right::TakePart]),
+        (
+            "kv:write",
+            "/a/_sessions/1f",
+            &[Right::Read, Right::TakePart],
+        ),
         ("kv:write", "/a/_notices/1f", &[]),
         ("kv:read", "/a/kv/x", &[Right::Read]),
-        ("kv:acquire locks:write cluster:read LOCKS:read", "/a/locks/x/1f", &[]),
+        (
+            "kv:acquire locks:write cluster:read LOCKS:read",
+            "/a/locks/x/1f",
+            &[],
+        ),
     ] {
         let token_grant = token_grant(scope, r#"[{"ns": "a"}]"#);
-        let found: Vec<Right> = all.into_iter().filter(|right| may(&token_grant, *right, key)).collect();
+        let found: Vec<Right> = all
+            .into_iter()
+            .filter(|right| may(&token_grant, *right, key))
+            .collect();
         assert_eq!(found, rights, "{scope} {key}");
     }
 }
@@ -98,35 +181,77 @@ fn each_verb_has_its_rights() {
 fn the_scope_for_everything_ends_where_the_places_end() {
     let unbounded = TokenGrant::of(token("cluster:admin", None), &issuer(&[])).expect("a grant");
     assert!(unbounded.identity.grant.expect("a grant").rights().is_all());
-    let token_grant = token_grant("cluster:admin", r#"[{"ns": "pay"}, {"ns": "shop", "kinds": ["locks", "kv"]}]"#);
+    let token_grant = token_grant(
+        "cluster:admin",
+        r#"[{"ns": "pay"}, {"ns": "shop", "kinds": ["locks", "kv"]}]"#,
+    );
     for right in [Right::Read, Right::Write, Right::TakePart, Right::Publish] {
-        assert!(may(&token_grant, right, "/pay/anything") && may(&token_grant, right, "/pay/_sessions/1f"));
-        assert!(!may(&token_grant, right, "/secret/x") && !may(&token_grant, right, "/shop/config/a/b/latest"));
+        assert!(
+            may(&token_grant, right, "/pay/anything")
+                && may(&token_grant, right, "/pay/_sessions/1f")
+        );
+        assert!(
+            !may(&token_grant, right, "/secret/x")
+                && !may(&token_grant, right, "/shop/config/a/b/latest")
+        );
     }
-    assert!(may(&token_grant, Right::Write, "/shop/locks/a/1f") && may(&token_grant, Right::Write, "/shop/kv/a"));
-    assert!(!token_grant.identity.grant.expect("a grant").rights().is_all());
+    assert!(
+        may(&token_grant, Right::Write, "/shop/locks/a/1f")
+            && may(&token_grant, Right::Write, "/shop/kv/a")
+    );
+    assert!(
+        !token_grant
+            .identity
+            .grant
+            .expect("a grant")
+            .rights()
+            .is_all()
+    );
 }
 
 #[test]
 fn an_issuer_gives_away_what_is_its_own() {
-    let of =
-        |scope, coord, namespaces: &[&str]| TokenGrant::of(token(scope, coord), &issuer(namespaces)).expect("a grant");
+    let of = |scope, coord, namespaces: &[&str]| {
+        TokenGrant::of(token(scope, coord), &issuer(namespaces)).expect("a grant")
+    };
     let plain = of("locks:acquire", None, &[]);
-    assert!(plain.home == Namespace::default() && may(&plain, Right::TakePart, "/default/locks/a/1f"));
+    assert!(
+        plain.home == Namespace::default() && may(&plain, Right::TakePart, "/default/locks/a/1f")
+    );
     let bounded = of("locks:acquire cluster:admin", None, &["pay", "shop"]);
     assert_eq!(bounded.home.as_str(), "pay");
-    assert!(may(&bounded, Right::TakePart, "/pay/locks/a/1f") && !may(&bounded, Right::Read, "/shop/locks/a/1f"));
-    let other = of("locks:acquire", Some(r#"[{"ns": "bank"}, {"ns": "shop"}]"#), &["pay", "shop"]);
+    assert!(
+        may(&bounded, Right::TakePart, "/pay/locks/a/1f")
+            && !may(&bounded, Right::Read, "/shop/locks/a/1f")
+    );
+    let other = of(
+        "locks:acquire",
+        Some(r#"[{"ns": "bank"}, {"ns": "shop"}]"#),
+        &["pay", "shop"],
+    );
     assert_eq!(other.home.as_str(), "shop");
-    assert!(!may(&other, Right::Read, "/bank/locks/a/1f") && may(&other, Right::Read, "/shop/locks/a/1f"));
+    assert!(
+        !may(&other, Right::Read, "/bank/locks/a/1f")
+            && may(&other, Right::Read, "/shop/locks/a/1f")
+    );
 }
 
 #[test]
 fn any_prefix_of_etcds_keys_has_to_be_one() {
-    let verbatim = token_grant("locks:acquire kv:write", r#"[{"ns": "-", "prefix": "/my/app/"}]"#);
-    assert!(may(&verbatim, Right::TakePart, "/my/app/lock/1f") && may(&verbatim, Right::Write, "/my/app/x"));
+    let verbatim = token_grant(
+        "locks:acquire kv:write",
+        r#"[{"ns": "-", "prefix": "/my/app/"}]"#,
+    );
+    assert!(
+        may(&verbatim, Right::TakePart, "/my/app/lock/1f")
+            && may(&verbatim, Right::Write, "/my/app/x")
+    );
     assert!(!may(&verbatim, Right::Read, "/my/"));
-    assert!(!may(&token_grant("kv:write", r#"[{"ns": "-"}]"#), Right::Read, "/my/app/x"));
+    assert!(!may(
+        &token_grant("kv:write", r#"[{"ns": "-"}]"#),
+        Right::Read,
+        "/my/app/x"
+    ));
 }
 
 #[test]
@@ -134,7 +259,11 @@ fn a_prefix_of_etcds_keys_reaches_a_namespace_only_if_the_issuer_may_grant_such_
     for (namespaces, reaches) in [(&["pay"][..], false), (&["pay", "-"], true)] {
         let token = token("kv:write", Some(r#"[{"ns": "-", "prefix": "/shop"}]"#));
         let token_grant = TokenGrant::of(token, &issuer(namespaces)).expect("a grant");
-        assert_eq!(may(&token_grant, Right::Write, "/shop/kv/a"), reaches, "{namespaces:?}");
+        assert_eq!(
+            may(&token_grant, Right::Write, "/shop/kv/a"),
+            reaches,
+            "{namespaces:?}"
+        );
     }
 }
 
@@ -142,32 +271,76 @@ fn a_prefix_of_etcds_keys_reaches_a_namespace_only_if_the_issuer_may_grant_such_
 fn a_prefix_of_etcds_keys_gives_no_right_to_sessions_and_notices() {
     let verbatim = token_grant("locks:admin", r#"[{"ns": "-", "prefix": "/my/app/"}]"#);
     for right in [Right::Read, Right::Write, Right::TakePart] {
-        assert!(!may(&verbatim, right, "/-/_sessions/1f") && !may(&verbatim, right, "/-/_notices/1f"), "{right:?}");
+        assert!(
+            !may(&verbatim, right, "/-/_sessions/1f") && !may(&verbatim, right, "/-/_notices/1f"),
+            "{right:?}"
+        );
     }
 }
 
 #[test]
 fn what_cannot_be_carried_is_refused() {
     assert!(TokenGrant::of(token("kv:read", Some(r#"[{"ns": "a/b"}]"#)), &issuer(&[])).is_err());
-    let places: Vec<String> =
-        (0..200).map(|place| format!("{{\"ns\": \"{place:060}\", \"prefix\": \"{place:0100}\"}}")).collect();
-    assert!(TokenGrant::of(token("sync:read", Some(&format!("[{}]", places.join(",")))), &issuer(&[])).is_err());
+    let places: Vec<String> = (0..200)
+        .map(|place| format!("{{\"ns\": \"{place:060}\", \"prefix\": \"{place:0100}\"}}"))
+        .collect();
+    assert!(
+        TokenGrant::of(
+            token("sync:read", Some(&format!("[{}]", places.join(",")))),
+            &issuer(&[])
+        )
+        .is_err()
+    );
 }
 
 #[test]
 fn the_subjects_of_one_issuer_with_the_same_namespaces_are_one_tenant() {
     let tenant = |issued_by: &str, subject: &str, coord: &str| {
-        let token = AccessToken { issuer: issued_by.into(), subject: subject.into(), ..token("kv:read", Some(coord)) };
-        TokenGrant::of(token, &issuer(&[])).expect("a grant").identity.tenant().to_owned()
+        let token = AccessToken {
+            issuer: issued_by.into(),
+            subject: subject.into(),
+            ..token("kv:read", Some(coord))
+        };
+        TokenGrant::of(token, &issuer(&[]))
+            .expect("a grant")
+            .identity
+            .tenant()
+            .to_owned()
     };
     let shop = tenant("a", "one", r#"[{"ns": "shop"}]"#);
-    assert_eq!(shop, tenant("a", "two", r#"[{"ns": "shop", "prefix": "x"}, {"ns": "shop", "prefix": "y"}]"#));
-    let both = |first, second| tenant("a", "one", &format!(r#"[{{"ns": "{first}"}}, {{"ns": "{second}"}}]"#));
+    assert_eq!(
+        shop,
+        tenant(
+            "a",
+            "two",
+            r#"[{"ns": "shop", "prefix": "x"}, {"ns": "shop", "prefix": "y"}]"#
+        )
+    );
+    let both = |first, second| {
+        tenant(
+            "a",
+            "one",
+            &format!(r#"[{{"ns": "{first}"}}, {{"ns": "{second}"}}]"#),
+        )
+    };
     assert_ne!(both("shared", "shop"), both("shared", "other"));
     assert_eq!(both("shared", "shop"), both("shop", "shared"));
     assert_ne!(shop, tenant("b", "one", r#"[{"ns": "shop"}]"#));
     assert_ne!(shop, tenant("a", "one", r#"[{"ns": "other"}]"#));
-    assert_eq!(shop, tenant("a", "one", r#"[{"ns": "other", "verbs": []}, {"ns": "shop"}]"#));
-    let verbatim = [r#"[{"ns": "-", "prefix": "x"}]"#, r#"[{"ns": "-", "prefix": "y"}]"#];
-    assert_ne!(tenant("a", "one", verbatim[0]), tenant("a", "one", verbatim[1]));
+    assert_eq!(
+        shop,
+        tenant(
+            "a",
+            "one",
+            r#"[{"ns": "other", "verbs": []}, {"ns": "shop"}]"#
+        )
+    );
+    let verbatim = [
+        r#"[{"ns": "-", "prefix": "x"}]"#,
+        r#"[{"ns": "-", "prefix": "y"}]"#,
+    ];
+    assert_ne!(
+        tenant("a", "one", verbatim[0]),
+        tenant("a", "one", verbatim[1])
+    );
 }

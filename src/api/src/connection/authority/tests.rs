@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// A headers frame with `:method: POST`, an authority and `:path: /`. `is_coded`: the authority is Huffman-coded.
+/// A headers frame with `:method: POST`, an authority and `:path: /`. `is_coded`: the authority is
+/// Huffman-coded.
 fn headers(authority: &[u8], is_coded: bool) -> Vec<u8> {
     let mut value = authority.to_vec();
     let mut head = string_head(value.len());
@@ -12,7 +13,10 @@ fn headers(authority: &[u8], is_coded: bool) -> Vec<u8> {
         head = string_head(value.len());
         head[0] |= 0x80;
     }
-    frame(HEADERS, &[&[0x83, 0x41], &head[..], &value, &[0x84]].concat())
+    frame(
+        HEADERS,
+        &[&[0x83, 0x41], &head[..], &value, &[0x84]].concat(),
+    )
 }
 
 fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
@@ -50,11 +54,22 @@ fn authorities_of_go_become_names_of_the_same_length() {
             let [settings, again] = [frame(4, &[]), frame(HEADERS, &[0x83, 0xbe, 0x84])];
             let all = |authority: &[u8], is_coded| {
                 let request = headers(authority, is_coded);
-                [&settings[..], &request, &frame(0, b"body"), &again, &request].concat()
+                [
+                    &settings[..],
+                    &request,
+                    &frame(0, b"body"),
+                    &again,
+                    &request,
+                ]
+                .concat()
             };
             let sent = all(authority.as_bytes(), is_coded);
             for size in [1, 7, sent.len()] {
-                assert_eq!(read(&sent, size), all(name.as_bytes(), false), "{authority} in parts of {size}");
+                assert_eq!(
+                    read(&sent, size),
+                    all(name.as_bytes(), false),
+                    "{authority} in parts of {size}"
+                );
             }
         }
     }
@@ -65,7 +80,12 @@ fn all_else_stays_as_it_is() {
     let long = "a".repeat(300);
     for authority in ["127.0.0.1:2379", "[::1]:2379", "etcd.example", "", &long] {
         // After a valid authority, the rest is not inspected.
-        let sent = [headers(authority.as_bytes(), true), headers(b"not allowed", true), b"rest".to_vec()].concat();
+        let sent = [
+            headers(authority.as_bytes(), true),
+            headers(b"not allowed", true),
+            b"rest".to_vec(),
+        ]
+        .concat();
         for size in [1, 10, sent.len()] {
             assert_eq!(read(&sent, size), sent, "{authority}");
         }
@@ -77,10 +97,17 @@ fn all_else_stays_as_it_is() {
 #[test]
 fn padding_and_priority_are_passed_over() {
     let plain = headers(b"my etcd", false);
-    let mut sent = frame(HEADERS, &[&[2, 0, 0, 0, 0, 9], &plain[FRAME_HEAD_BYTES..], &[0, 0]].concat());
+    let mut sent = frame(
+        HEADERS,
+        &[&[2, 0, 0, 0, 0, 9], &plain[FRAME_HEAD_BYTES..], &[0, 0]].concat(),
+    );
     sent[4] |= PADDED | PRIORITY;
     let mut expected = sent.clone();
-    let space = sent.windows(7).position(|part| part == b"my etcd").expect("the authority") + 2;
+    let space = sent
+        .windows(7)
+        .position(|part| part == b"my etcd")
+        .expect("the authority")
+        + 2;
     expected[space] = b'-';
     assert_eq!(read(&sent, 3), expected);
 }
@@ -88,7 +115,13 @@ fn padding_and_priority_are_passed_over() {
 /// Any input is passed on, and only little of it is buffered.
 #[test]
 fn frames_fuzzed() {
-    let good = [frame(4, &[]), headers(b"my etcd", true), frame(0, b"body"), headers(b"a b", false)].concat();
+    let good = [
+        frame(4, &[]),
+        headers(b"my etcd", true),
+        frame(0, b"body"),
+        headers(b"a b", false),
+    ]
+    .concat();
     fuzz::run("frames of requests", vec![good], |input| {
         let mut repair = Repair::default();
         for part in input.chunks(16) {

@@ -35,13 +35,19 @@ pub(crate) struct Load {
 }
 
 pub(crate) async fn datascale(context: &Context, flags: &Workload) -> Result<(), Exit> {
-    let loads = [(10_000, 50), (100_000, 200), (1_000_000, 500), (3_000_000, 1000)];
+    let loads = [
+        (10_000, 50),
+        (100_000, 200),
+        (1_000_000, 500),
+        (3_000_000, 1000),
+    ];
     let (pairs, clients) = load_of_size(&flags.load, loads)?;
     let megabytes = growth(&context.config, flags, Load { pairs, clients }).await?;
     write(format!("PASS: Approximate system memory used : {megabytes:.2} MB.\n").as_bytes())
 }
 
-/// Writes `load`, and returns the growth of the first endpoint's memory in megabytes. Then deletes all keys of the load.
+/// Writes `load`, and returns the growth of the first endpoint's memory in megabytes. Then deletes
+/// all keys of the load.
 pub(crate) async fn growth(config: &Config, flags: &Workload, load: Load) -> Result<f64, Exit> {
     let client = &Client::new(config.clone())?;
     let observed = client.only(client.endpoints().first().map_or("", String::as_str))?;
@@ -49,7 +55,9 @@ pub(crate) async fn growth(config: &Config, flags: &Workload, load: Load) -> Res
     let before = memory(&observed, "before").await?;
     let Load { pairs, clients } = load;
     let bytes = KEY_BYTES + VALUE_BYTES;
-    let start = format!("[{pairs} key-value pairs, {bytes} bytes per key-value, {clients} concurrent clients]");
+    let start = format!(
+        "[{pairs} key-value pairs, {bytes} bytes per key-value, {clients} concurrent clients]"
+    );
     write(format!("Start data scale check for work load {start}.\n").as_bytes())?;
     let errors = fill(client, &flags.prefix, load).await;
     let after = memory(&observed, "after").await;
@@ -57,7 +65,9 @@ pub(crate) async fn growth(config: &Config, flags: &Workload, load: Load) -> Res
     if errors.is_empty() {
         return Ok((after? - before) / MEGABYTE);
     }
-    let counted = errors.iter().map(|(error, count)| format!("FAIL: ERROR({error}) -> {count}\n"));
+    let counted = errors
+        .iter()
+        .map(|(error, count)| format!("FAIL: ERROR({error}) -> {count}\n"));
     write(format!("FAIL: too many errors\n{}", counted.collect::<String>()).as_bytes())?;
     Err(Exit::said())
 }
@@ -66,7 +76,10 @@ pub(crate) async fn growth(config: &Config, flags: &Workload, load: Load) -> Res
 async fn memory(member: &Client, when: &str) -> Result<f64, Exit> {
     let metrics = member.metrics().await;
     let reason = match &metrics {
-        Ok(metrics) => match metrics.lines().find_map(|line| line.strip_prefix(MEMORY)?.trim().parse().ok()) {
+        Ok(metrics) => match metrics
+            .lines()
+            .find_map(|line| line.strip_prefix(MEMORY)?.trim().parse().ok())
+        {
             Some(bytes) => return Ok(bytes),
             None => "it is not among the metrics".to_owned(),
         },
@@ -103,7 +116,10 @@ fn start(client: &Client, prefix: &str, load: Load) -> mpsc::Receiver<Result<(),
     let (results, collected) = mpsc::channel(RESULTS_MAX);
     let next = Arc::new(AtomicU32::new(0));
     for _ in 0..load.clients {
-        let (client, results, next, prefix) = (client.clone(), results.clone(), Arc::clone(&next), prefix.to_owned());
+        let client = client.clone();
+        let results = results.clone();
+        let next = Arc::clone(&next);
+        let prefix = prefix.to_owned();
         tokio::spawn(async move {
             loop {
                 let number = next.fetch_add(1, Ordering::Relaxed);

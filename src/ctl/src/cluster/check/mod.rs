@@ -1,4 +1,5 @@
-//! Command `check`: writes keys below a separate prefix, prints speed or memory, and deletes the keys.
+//! Command `check`: writes keys below a separate prefix, prints speed or memory, and deletes the
+//! keys.
 
 mod datascale;
 mod perf;
@@ -23,18 +24,32 @@ const CLEANING_MAX: Duration = Duration::from_secs(3600);
 
 /// Picks the load of a size: small, medium, large or very large, with etcdctl's names.
 fn load_of_size<T>(name: &str, loads: [T; 4]) -> Result<T, Exit> {
-    let sizes = [["s", "small"], ["m", "medium"], ["l", "large"], ["xl", "xLarge"]];
-    let found = sizes.iter().zip(loads).find_map(|(names, load)| names.contains(&name).then_some(load));
+    let sizes = [
+        ["s", "small"],
+        ["m", "medium"],
+        ["l", "large"],
+        ["xl", "xLarge"],
+    ];
+    let found = sizes
+        .iter()
+        .zip(loads)
+        .find_map(|(names, load)| names.contains(&name).then_some(load));
     found.ok_or_else(|| Exit::bad_feature(format!("unknown load option {name}")))
 }
 
 /// Refuses a prefix that has keys, because the cleanup would delete them too.
 async fn refuse_used(client: &Client, prefix: &str) -> Result<(), Exit> {
-    let one = RangeRequest { limit: 1, keys_only: true, ..get_prefix(prefix.to_owned()) };
+    let one = RangeRequest {
+        limit: 1,
+        keys_only: true,
+        ..get_prefix(prefix.to_owned())
+    };
     if client.range(one).await?.kvs.is_empty() {
         return Ok(());
     }
-    Err(Exit::invalid_input(format!("prefix {prefix:?} has keys. Delete with etcdctl del --prefix {prefix} first")))
+    Err(Exit::invalid_input(format!(
+        "prefix {prefix:?} has keys. Delete with etcdctl del --prefix {prefix} first"
+    )))
 }
 
 /// Returns a key that begins with `start` and has `length` bytes.
@@ -42,14 +57,23 @@ fn padded(start: &str, length: usize) -> String {
     format!("{start:k<length$}")
 }
 
-/// Deletes the keys of a check. If the flags ask for it, also compacts the history and defragments the endpoints.
+/// Deletes the keys of a check. If the flags ask for it, also compacts the history and defragments
+/// the endpoints.
 async fn clean(config: &Config, flags: &Workload) -> Result<(), Exit> {
-    let client = Client::new(Config { request_timeout: CLEANING_MAX, ..config.clone() })?;
+    let client = Client::new(Config {
+        request_timeout: CLEANING_MAX,
+        ..config.clone()
+    })?;
     let deleted = client.delete(delete_prefix(flags.prefix.clone())).await?;
     if flags.auto_compact {
         let revision = deleted.header.map_or(0, |header| header.revision);
         write(format!("Compacting with revision {revision}\n").as_bytes())?;
-        client.compact(CompactionRequest { revision, physical: true }).await?;
+        client
+            .compact(CompactionRequest {
+                revision,
+                physical: true,
+            })
+            .await?;
         write(format!("Compacted with revision {revision}\n").as_bytes())?;
     }
     if flags.auto_defrag {

@@ -1,4 +1,5 @@
-//! Command `check perf`: writes at a fixed rate for a minute, and prints whether the cluster has kept up.
+//! Command `check perf`: writes at a fixed rate for a minute, and prints whether the cluster has
+//! kept up.
 
 use std::time::Duration;
 
@@ -52,12 +53,19 @@ pub(crate) async fn perf(context: &Context, flags: &Workload) -> Result<(), Exit
 }
 
 /// Starts the clients. The channel closes after the last result.
-fn start(client: &Client, rate: u32, clients: u32, prefix: &str) -> mpsc::Receiver<Result<Duration, Error>> {
+fn start(
+    client: &Client,
+    rate: u32,
+    clients: u32,
+    prefix: &str,
+) -> mpsc::Receiver<Result<Duration, Error>> {
     let (results, collected) = mpsc::channel(RESULTS_MAX);
     let period = Duration::from_secs(1) * clients / rate;
     let ends = Instant::now() + LASTS;
     for number in 0..clients {
-        let (client, results, prefix) = (client.clone(), results.clone(), prefix.to_owned());
+        let client = client.clone();
+        let results = results.clone();
+        let prefix = prefix.to_owned();
         tokio::spawn(async move {
             let mut ticks = interval(period);
             let mut round = 0_u64;
@@ -81,13 +89,21 @@ fn verdict(wanted: u32, durations: &[f64], errors: &[Error]) -> Result<(), Exit>
     let mut is_good = errors.is_empty();
     let mut judge = |passes: bool, good: String, bad: String| {
         is_good &= passes;
-        lines.push(if passes { format!("PASS: {good}") } else { format!("FAIL: {bad}") });
+        lines.push(if passes {
+            format!("PASS: {good}")
+        } else {
+            format!("FAIL: {bad}")
+        });
     };
     let count = f64::from(u32::try_from(durations.len()).unwrap_or(u32::MAX));
     let rate = count / LASTS.as_secs_f64();
     let wanted = f64::from(wanted);
     let throughput = format!("{rate:.0} writes/s");
-    judge(rate >= wanted * SHARE, format!("Throughput is {throughput}"), format!("Throughput too low: {throughput}"));
+    judge(
+        rate >= wanted * SHARE,
+        format!("Throughput is {throughput}"),
+        format!("Throughput too low: {throughput}"),
+    );
     let slowest = durations.iter().copied().fold(0.0, f64::max);
     judge(
         slowest <= SLOWEST_SECS,
@@ -95,10 +111,27 @@ fn verdict(wanted: u32, durations: &[f64], errors: &[Error]) -> Result<(), Exit>
         format!("Slowest request took too long: {slowest:.6}s"),
     );
     let mean = durations.iter().sum::<f64>() / count.max(1.0);
-    let stddev = (durations.iter().map(|took| (took - mean).powi(2)).sum::<f64>() / count.max(1.0)).sqrt();
-    judge(stddev <= STDDEV_SECS, format!("Stddev is {stddev:.6}s"), format!("Stddev too high: {stddev:.6}s"));
-    lines.extend(errors.first().map(|error| format!("FAIL: {} errors, the first: {error}", errors.len())));
-    lines.push(if is_good { "PASS".to_owned() } else { "FAIL".to_owned() });
+    let stddev = (durations
+        .iter()
+        .map(|took| (took - mean).powi(2))
+        .sum::<f64>()
+        / count.max(1.0))
+    .sqrt();
+    judge(
+        stddev <= STDDEV_SECS,
+        format!("Stddev is {stddev:.6}s"),
+        format!("Stddev too high: {stddev:.6}s"),
+    );
+    lines.extend(
+        errors
+            .first()
+            .map(|error| format!("FAIL: {} errors, the first: {error}", errors.len())),
+    );
+    lines.push(if is_good {
+        "PASS".to_owned()
+    } else {
+        "FAIL".to_owned()
+    });
     write(format!("{}\n", lines.join("\n")).as_bytes())?;
     if is_good { Ok(()) } else { Err(Exit::said()) }
 }

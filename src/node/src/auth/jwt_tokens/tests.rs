@@ -9,7 +9,12 @@ use crate::auth::auth_config::TokenKind;
 
 const NOW_MS: u64 = 4_000_000_000_000;
 
-fn load(directory: &Path, method: &str, public: Option<&str>, private: Option<&str>) -> Result<Jwt, JwtKeyError> {
+fn load(
+    directory: &Path,
+    method: &str,
+    public: Option<&str>,
+    private: Option<&str>,
+) -> Result<Jwt, JwtKeyError> {
     let mut options = format!("jwt,sign-method={method},ttl=5m");
     for (name, text) in [("pub-key", public), ("priv-key", private)] {
         if let Some(text) = text {
@@ -32,7 +37,11 @@ fn pair(algorithm: &'static rcgen::SignatureAlgorithm) -> (String, String) {
 #[test]
 fn what_is_signed_is_accepted_by_who_has_the_key() {
     let directory = tempfile::tempdir().unwrap();
-    let pairs = [("ES256", &PKCS_ECDSA_P256_SHA256), ("ES384", &PKCS_ECDSA_P384_SHA384), ("EdDSA", &PKCS_ED25519)];
+    let pairs = [
+        ("ES256", &PKCS_ECDSA_P256_SHA256),
+        ("ES384", &PKCS_ECDSA_P384_SHA384),
+        ("EdDSA", &PKCS_ED25519),
+    ];
     for (method, algorithm) in pairs {
         let (public, private) = pair(algorithm);
         let jwt = load(directory.path(), method, Some(&public), Some(&private)).unwrap();
@@ -42,24 +51,47 @@ fn what_is_signed_is_accepted_by_who_has_the_key() {
         assert_eq!(verifier.identity(&token), Some(identity), "{method}");
         assert_eq!(verifier.token("u", 7, NOW_MS), None, "it only checks");
         let (other, _) = pair(algorithm);
-        assert_eq!(load(directory.path(), method, Some(&other), None).unwrap().identity(&token), None);
-        assert!(matches!(load(directory.path(), method, Some(&other), Some(&private)), Err(JwtKeyError::Pair)));
+        assert_eq!(
+            load(directory.path(), method, Some(&other), None)
+                .unwrap()
+                .identity(&token),
+            None
+        );
+        assert!(matches!(
+            load(directory.path(), method, Some(&other), Some(&private)),
+            Err(JwtKeyError::Pair)
+        ));
     }
 }
 
-/// The most used Helm chart configures etcd with the private key alone, as `openssl genrsa` writes it.
+/// The most used Helm chart configures etcd with the private key alone, as `openssl genrsa` writes
+/// it.
 #[test]
 fn a_private_key_alone_signs_and_checks() {
     let directory = tempfile::tempdir().unwrap();
     let rsa = include_str!("../../../../issuers/src/tests/rsa.pem");
-    let older = STANDARD.encode(EncodingKey::from_rsa_pem(rsa.as_bytes()).unwrap().as_bytes());
-    let older = format!("-----BEGIN RSA PRIVATE KEY-----\n{older}\n-----END RSA PRIVATE KEY-----\n");
+    let older = STANDARD.encode(
+        EncodingKey::from_rsa_pem(rsa.as_bytes())
+            .unwrap()
+            .as_bytes(),
+    );
+    let older =
+        format!("-----BEGIN RSA PRIVATE KEY-----\n{older}\n-----END RSA PRIVATE KEY-----\n");
     let (_, ec) = pair(&PKCS_ECDSA_P384_SHA384);
     let (_, ed) = pair(&PKCS_ED25519);
-    for (method, private) in [("RS256", rsa), ("PS512", &older), ("ES384", &ec), ("EdDSA", &ed)] {
+    for (method, private) in [
+        ("RS256", rsa),
+        ("PS512", &older),
+        ("ES384", &ec),
+        ("EdDSA", &ed),
+    ] {
         let jwt = load(directory.path(), method, None, Some(private)).expect(method);
         let token = jwt.token("u", 7, NOW_MS).unwrap();
-        assert_eq!(jwt.identity(&token), Some(Identity::of_user("u".to_owned(), 7)), "{method}");
+        assert_eq!(
+            jwt.identity(&token),
+            Some(Identity::of_user("u".to_owned(), 7)),
+            "{method}"
+        );
     }
 }
 
@@ -70,7 +102,12 @@ fn a_secret_signs_and_checks() {
         let jwt = load(directory.path(), method, None, Some("a secret")).unwrap();
         let token = jwt.token("u", 7, NOW_MS).unwrap();
         assert_eq!(jwt.identity(&token).unwrap().auth_revision, 7);
-        assert!(load(directory.path(), method, None, Some("another")).unwrap().identity(&token).is_none());
+        assert!(
+            load(directory.path(), method, None, Some("another"))
+                .unwrap()
+                .identity(&token)
+                .is_none()
+        );
     }
 }
 
@@ -81,10 +118,14 @@ fn a_forged_token_is_none() {
     let (public, private) = pair(&PKCS_ECDSA_P256_SHA256);
     let jwt = load(directory.path(), "ES256", Some(&public), Some(&private)).unwrap();
     let token = jwt.token("u", 7, NOW_MS).unwrap();
-    let [header, claims, signature]: [&str; 3] = token.split('.').collect::<Vec<_>>().try_into().unwrap();
+    let [header, claims, signature]: [&str; 3] =
+        token.split('.').collect::<Vec<_>>().try_into().unwrap();
     let encode = |text: &str| URL_SAFE_NO_PAD.encode(text);
     let root = encode(r#"{"username":"root","revision":7,"exp":4294967295}"#);
-    let by_public_key = load(directory.path(), "HS256", None, Some(&public)).unwrap().token("root", 7, NOW_MS).unwrap();
+    let by_public_key = load(directory.path(), "HS256", None, Some(&public))
+        .unwrap()
+        .token("root", 7, NOW_MS)
+        .unwrap();
     let mut bent = signature.to_owned();
     bent.replace_range(..1, if bent.starts_with('A') { "B" } else { "A" });
     for forged in [
@@ -106,15 +147,31 @@ fn a_forged_token_is_none() {
 fn k33_a_token_ends_on_time_and_says_all_that_it_must() {
     let directory = tempfile::tempdir().unwrap();
     let jwt = load(directory.path(), "HS256", None, Some("a secret")).unwrap();
-    assert_eq!(jwt.identity(&jwt.token("u", 7, 0).unwrap()), None, "it ended in 1970");
+    assert_eq!(
+        jwt.identity(&jwt.token("u", 7, 0).unwrap()),
+        None,
+        "it ended in 1970"
+    );
     let now = jwt::get_current_timestamp();
-    assert_eq!(jwt.identity(&jwt.sign("u", 7, now - 1).unwrap()), None, "it has just ended");
+    assert_eq!(
+        jwt.identity(&jwt.sign("u", 7, now - 1).unwrap()),
+        None,
+        "it has just ended"
+    );
     assert!(jwt.identity(&jwt.sign("u", 7, now + 60).unwrap()).is_some());
     let sign = |claims: serde_json::Value| {
-        jwt::encode(&Header::new(Algorithm::HS256), &claims, jwt.signing.as_ref().unwrap()).unwrap()
+        jwt::encode(
+            &Header::new(Algorithm::HS256),
+            &claims,
+            jwt.signing.as_ref().unwrap(),
+        )
+        .unwrap()
     };
     assert!(
-        jwt.identity(&sign(serde_json::json!({"username": "u", "revision": 7, "exp": 4_294_967_295_u64}))).is_some()
+        jwt.identity(&sign(
+            serde_json::json!({"username": "u", "revision": 7, "exp": 4_294_967_295_u64})
+        ))
+        .is_some()
     );
     for claims in [
         serde_json::json!({"username": "u", "revision": 7}),
@@ -133,24 +190,37 @@ fn keys_that_are_none_are_named() {
     let (public, _) = pair(&PKCS_ED25519);
     for method in ["RS256", "PS256", "ES256"] {
         assert!(
-            matches!(load(directory.path(), method, Some("no key"), None), Err(JwtKeyError::Key { .. })),
+            matches!(
+                load(directory.path(), method, Some("no key"), None),
+                Err(JwtKeyError::Key { .. })
+            ),
             "{method}"
         );
     }
-    assert!(matches!(load(directory.path(), "EdDSA", Some(&public), Some("no key")), Err(JwtKeyError::Key { .. })));
-    let TokenKind::Jwt(config) = "jwt,sign-method=RS256,pub-key=/no/such/file".parse().unwrap() else { unreachable!() };
+    assert!(matches!(
+        load(directory.path(), "EdDSA", Some(&public), Some("no key")),
+        Err(JwtKeyError::Key { .. })
+    ));
+    let TokenKind::Jwt(config) = "jwt,sign-method=RS256,pub-key=/no/such/file"
+        .parse()
+        .unwrap()
+    else {
+        unreachable!()
+    };
     assert!(matches!(Jwt::load(&config), Err(JwtKeyError::File { .. })));
 }
 
-/// Headers and claims are decoded before the check of the signature, and claims with a valid signature after it. For every input, the
-/// identity comes from the token alone.
+/// Headers and claims are decoded before the check of the signature, and claims with a valid
+/// signature after it. For every input, the identity comes from the token alone.
 #[test]
 fn tokens_fuzzed() {
     let directory = tempfile::tempdir().unwrap();
     let jwt = load(directory.path(), "HS256", None, Some("a secret")).unwrap();
     let token = jwt.token("u", 7, NOW_MS).unwrap();
     fuzz::run("tokens", vec![token.clone().into_bytes()], |input| {
-        let Ok(text) = std::str::from_utf8(input) else { return "not text".to_owned() };
+        let Ok(text) = std::str::from_utf8(input) else {
+            return "not text".to_owned();
+        };
         match jwt::decode::<Claims>(text, &jwt.verifying, &jwt.validation) {
             Ok(_) => {
                 assert_eq!(text, token, "a token that nobody signed");
@@ -161,8 +231,19 @@ fn tokens_fuzzed() {
     });
     let claims = br#"{"username":"u","revision":7,"exp":4294967295}"#.to_vec();
     fuzz::run("claims of tokens", vec![claims], |input| {
-        let signed = format!("{}.{}", token.split('.').next().unwrap(), URL_SAFE_NO_PAD.encode(input));
-        let signature = jwt::sign(signed.as_bytes(), jwt.signing.as_ref().unwrap(), Algorithm::HS256).unwrap();
-        jwt.identity(&format!("{signed}.{signature}")).map_or("none", |_| "somebody").to_owned()
+        let signed = format!(
+            "{}.{}",
+            token.split('.').next().unwrap(),
+            URL_SAFE_NO_PAD.encode(input)
+        );
+        let signature = jwt::sign(
+            signed.as_bytes(),
+            jwt.signing.as_ref().unwrap(),
+            Algorithm::HS256,
+        )
+        .unwrap();
+        jwt.identity(&format!("{signed}.{signature}"))
+            .map_or("none", |_| "somebody")
+            .to_owned()
     });
 }

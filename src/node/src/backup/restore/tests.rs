@@ -14,19 +14,34 @@ use crate::testing::{URL, alone, config, start};
 use crate::{Error, Failure, Handle};
 
 async fn put(handle: &Handle, key: &str, value: &str, lease: LeaseId) {
-    let (key, value) = (key.to_owned().into(), value.to_owned().into());
-    let put = PutRequest { key, value, lease, ..PutRequest::default() };
+    let key = key.to_owned().into();
+    let value = value.to_owned().into();
+    let put = PutRequest {
+        key,
+        value,
+        lease,
+        ..PutRequest::default()
+    };
     handle.put(Identity::default(), put).await.unwrap();
 }
 
 async fn value_at(handle: &Handle, key: &str, revision: i64) -> Result<Option<String>, Error> {
     let range = RangeRequest::new(KeyRange::Single(key.to_owned().into()));
-    let found = handle.range(&Identity::default(), range.at(Revision::new(revision))).await?;
-    Ok(found.kvs.first().map(|kv| String::from_utf8(kv.value.to_vec()).unwrap()))
+    let found = handle
+        .range(&Identity::default(), range.at(Revision::new(revision)))
+        .await?;
+    Ok(found
+        .kvs
+        .first()
+        .map(|kv| String::from_utf8(kv.value.to_vec()).unwrap()))
 }
 
 async fn save(handle: &Handle, file: &Path) {
-    let mut backup = handle.maintenance().backup(&Identity::default()).await.unwrap();
+    let mut backup = handle
+        .maintenance()
+        .backup(&Identity::default())
+        .await
+        .unwrap();
     let mut content = Vec::new();
     while let Some(part) = backup.next().await.unwrap() {
         content.extend_from_slice(&part.bytes);
@@ -35,8 +50,16 @@ async fn save(handle: &Handle, file: &Path) {
 }
 
 fn into(data_dir: PathBuf) -> RestoreConfig {
-    let (name, peer_urls) = ("a".to_owned(), vec![URL.to_owned()]);
-    RestoreConfig { data_dir, wal_dir: None, name, peer_urls, initial_cluster: alone("a", "after"), bump: None }
+    let name = "a".to_owned();
+    let peer_urls = vec![URL.to_owned()];
+    RestoreConfig {
+        data_dir,
+        wal_dir: None,
+        name,
+        peer_urls,
+        initial_cluster: alone("a", "after"),
+        bump: None,
+    }
 }
 
 /// Saves a backup with history, a compaction and a lease. Returns its path.
@@ -46,12 +69,20 @@ async fn saved() -> (TempDir, PathBuf) {
     let node = start(folder.path().join("before")).await;
     let handle = node.handle();
     let lease = LeaseId::new(7);
-    handle.leases().grant(Identity::default(), lease, 3600).await.unwrap();
+    handle
+        .leases()
+        .grant(Identity::default(), lease, 3600)
+        .await
+        .unwrap();
     put(&handle, "leased", "1", lease).await;
     for value in ["1", "2", "3", "4"] {
         put(&handle, "k", value, LeaseId::NONE).await;
     }
-    handle.maintenance().compact(Identity::default(), Revision::new(4), true).await.unwrap();
+    handle
+        .maintenance()
+        .compact(Identity::default(), Revision::new(4), true)
+        .await
+        .unwrap();
     save(&handle, &file).await;
     put(&handle, "k", "after the backup", LeaseId::NONE).await;
     node.stop().await.unwrap();
@@ -62,7 +93,14 @@ async fn saved() -> (TempDir, PathBuf) {
 async fn a_restored_member_has_all_that_the_backup_had_and_is_another_one() {
     let (folder, file) = saved().await;
     let status = inspect(&file).unwrap();
-    assert_eq!((status.revision.get(), status.compact_revision.get(), status.keys), (6, 4, 2));
+    assert_eq!(
+        (
+            status.revision.get(),
+            status.compact_revision.get(),
+            status.keys
+        ),
+        (6, 4, 2)
+    );
     assert_eq!(status.bytes, fs::metadata(&file).unwrap().len());
     assert!(fs::read(&file).unwrap().ends_with(&status.checksum));
 
@@ -70,31 +108,59 @@ async fn a_restored_member_has_all_that_the_backup_had_and_is_another_one() {
     assert_eq!(restore(&file, &into(data_dir.clone())).unwrap(), status);
     let before = start(folder.path().join("before")).await;
     let after = start(data_dir.clone()).await;
-    let (old, new) = (before.handle(), after.handle());
+    let old = before.handle();
+    let new = after.handle();
     assert_ne!(new.header().cluster_id, old.header().cluster_id);
     assert_ne!(new.header().member_id, old.header().member_id);
     let members = new.cluster().members();
-    assert_eq!(members.iter().map(|member| member.id).collect::<Vec<_>>(), [new.header().member_id]);
-    assert!(new.header().term > status.last.term, "no log id comes back with another entry");
+    assert_eq!(
+        members.iter().map(|member| member.id).collect::<Vec<_>>(),
+        [new.header().member_id]
+    );
+    assert!(
+        new.header().term > status.last.term,
+        "no log id comes back with another entry"
+    );
 
     assert_eq!(new.revision(), status.revision);
     assert_eq!(
-        new.maintenance().hash_kv(status.revision).await.unwrap().hash,
-        old.maintenance().hash_kv(status.revision).await.unwrap().hash
+        new.maintenance()
+            .hash_kv(status.revision)
+            .await
+            .unwrap()
+            .hash,
+        old.maintenance()
+            .hash_kv(status.revision)
+            .await
+            .unwrap()
+            .hash
     );
     assert_eq!(value_at(&new, "k", 0).await.unwrap().as_deref(), Some("4"));
-    assert_eq!(value_at(&new, "k", 5).await.unwrap().as_deref(), Some("3"), "history is there");
-    assert_eq!(value_at(&new, "k", 3).await.unwrap_err(), Error::Rejected(Rejection::Compacted));
+    assert_eq!(
+        value_at(&new, "k", 5).await.unwrap().as_deref(),
+        Some("3"),
+        "history is there"
+    );
+    assert_eq!(
+        value_at(&new, "k", 3).await.unwrap_err(),
+        Error::Rejected(Rejection::Compacted)
+    );
     assert_eq!(new.leases().keys(LeaseId::new(7)), ["leased"]);
     before.stop().await.unwrap();
 
     // The restored member can write, and its writes survive a restart.
-    new.leases().revoke(Identity::default(), LeaseId::new(7)).await.unwrap();
+    new.leases()
+        .revoke(Identity::default(), LeaseId::new(7))
+        .await
+        .unwrap();
     put(&new, "k", "5", LeaseId::NONE).await;
     drop(new);
     after.stop().await.unwrap();
     let after = start(data_dir).await;
-    assert_eq!(value_at(&after.handle(), "k", 0).await.unwrap().as_deref(), Some("5"));
+    assert_eq!(
+        value_at(&after.handle(), "k", 0).await.unwrap().as_deref(),
+        Some("5")
+    );
     assert_eq!(value_at(&after.handle(), "leased", 0).await.unwrap(), None);
     assert_eq!(after.handle().revision().get(), 8);
     after.stop().await.unwrap();
@@ -103,14 +169,19 @@ async fn a_restored_member_has_all_that_the_backup_had_and_is_another_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_is_of_one_revision_while_writes_go_on() {
     let folder = tempfile::tempdir().unwrap();
-    let (file, data_dir) = (folder.path().join("saved"), folder.path().join("after"));
+    let file = folder.path().join("saved");
+    let data_dir = folder.path().join("after");
     let node = start(folder.path().join("before")).await;
     let handle = node.handle();
     let large = "x".repeat(500_000);
     for key in ["a", "b", "c"] {
         put(&handle, key, &large, LeaseId::NONE).await;
     }
-    let mut backup = handle.maintenance().backup(&Identity::default()).await.unwrap();
+    let mut backup = handle
+        .maintenance()
+        .backup(&Identity::default())
+        .await
+        .unwrap();
     let mut content = Vec::new();
     while let Some(part) = backup.next().await.unwrap() {
         content.extend_from_slice(&part.bytes);
@@ -122,7 +193,10 @@ async fn a_backup_is_of_one_revision_while_writes_go_on() {
     assert_eq!((status.revision.get(), status.keys), (4, 3));
     node.stop().await.unwrap();
     let after = start(data_dir).await;
-    assert_eq!(value_at(&after.handle(), "c", 0).await.unwrap(), Some(large));
+    assert_eq!(
+        value_at(&after.handle(), "c", 0).await.unwrap(),
+        Some(large)
+    );
     after.stop().await.unwrap();
 }
 
@@ -130,13 +204,19 @@ async fn a_backup_is_of_one_revision_while_writes_go_on() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_of_text_is_smaller_than_its_values() {
     let folder = tempfile::tempdir().unwrap();
-    let (file, node) = (folder.path().join("saved"), start(folder.path().join("before")).await);
-    let value: String = (0..10_000).map(|number| format!(r#"{{"name":"pod-{number}","phase":"Running"}}"#)).collect();
+    let file = folder.path().join("saved");
+    let node = start(folder.path().join("before")).await;
+    let value: String = (0..10_000)
+        .map(|number| format!(r#"{{"name":"pod-{number}","phase":"Running"}}"#))
+        .collect();
     put(&node.handle(), "k", &value, LeaseId::NONE).await;
     save(&node.handle(), &file).await;
     node.stop().await.unwrap();
     let status = inspect(&file).unwrap();
-    assert!(status.keys == 1 && status.bytes < value.len() as u64, "{status:?}");
+    assert!(
+        status.keys == 1 && status.bytes < value.len() as u64,
+        "{status:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -148,14 +228,19 @@ async fn a_backup_that_is_not_whole_is_refused_and_nothing_is_made() {
         fs::write(&file, content).unwrap();
         let error = restore(&file, &config).unwrap_err();
         assert!(matches!(error, RestoreError::Backup { .. }), "{error}");
-        let left = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().file_name());
+        let left = fs::read_dir(folder.path())
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name());
         let mut left: Vec<_> = left.collect();
         left.sort();
         assert_eq!(left, ["before", "saved"], "nothing is left");
         error.to_string()
     };
     for length in [12, 13, 20, 100, whole.len() - 33, whole.len() - 1] {
-        assert!(refused(&whole[..length]).ends_with("it is cut off"), "{length}");
+        assert!(
+            refused(&whole[..length]).ends_with("it is cut off"),
+            "{length}"
+        );
     }
     for place in (12..whole.len()).step_by(7) {
         let mut damaged = whole.clone();
@@ -163,7 +248,10 @@ async fn a_backup_that_is_not_whole_is_refused_and_nothing_is_made() {
         refused(&damaged);
     }
     assert!(refused(&[&whole[..], b"x"].concat()).ends_with("it goes on after its end"));
-    assert!(refused(b"bbolt").contains("it is not a snapshot of this program; `quorate import etcd-snapshot`"));
+    assert!(
+        refused(b"bbolt")
+            .contains("it is not a snapshot of this program; `quorate import etcd-snapshot`")
+    );
     assert!(refused(&[&whole[..8], &[0, 0, 0, 9], &whole[12..]].concat()).contains("format 9"));
     fs::write(&file, &whole).unwrap();
     restore(&file, &config).unwrap();
@@ -174,10 +262,20 @@ async fn a_directory_that_exists_and_a_list_without_the_member_are_refused() {
     let (folder, file) = saved().await;
     let error = restore(&file, &into(folder.path().join("before"))).unwrap_err();
     assert!(matches!(error, RestoreError::Exists(_)), "{error}");
-    let other = RestoreConfig { name: "b".to_owned(), ..into(folder.path().join("after")) };
+    let other = RestoreConfig {
+        name: "b".to_owned(),
+        ..into(folder.path().join("after"))
+    };
     let error = restore(&file, &other).unwrap_err();
-    assert!(matches!(error, RestoreError::Bootstrap(BootstrapError::NotListed(_))), "{error}");
-    let missing = restore(&folder.path().join("missing"), &into(folder.path().join("after"))).unwrap_err();
+    assert!(
+        matches!(error, RestoreError::Bootstrap(BootstrapError::NotListed(_))),
+        "{error}"
+    );
+    let missing = restore(
+        &folder.path().join("missing"),
+        &into(folder.path().join("after")),
+    )
+    .unwrap_err();
     assert!(missing.to_string().contains("cannot be read"), "{missing}");
     assert!(!folder.path().join("after").exists());
 }
@@ -192,17 +290,37 @@ async fn a_revision_that_was_set_forward_makes_all_before_it_compacted() {
     for volume in [&data_dir, &wal_dir] {
         fs::create_dir_all(volume.join("lost+found")).unwrap();
     }
-    let config = RestoreConfig { bump, wal_dir: Some(wal_dir.clone()), ..into(data_dir.clone()) };
+    let config = RestoreConfig {
+        bump,
+        wal_dir: Some(wal_dir.clone()),
+        ..into(data_dir.clone())
+    };
     restore(&file, &config).unwrap();
-    assert_eq!(data_dir.join("wal").canonicalize().unwrap(), wal_dir.canonicalize().unwrap().join("log"));
-    assert!(matches!(restore(&file, &config), Err(RestoreError::Exists(_))), "once");
+    assert_eq!(
+        data_dir.join("wal").canonicalize().unwrap(),
+        wal_dir.canonicalize().unwrap().join("log")
+    );
+    assert!(
+        matches!(restore(&file, &config), Err(RestoreError::Exists(_))),
+        "once"
+    );
     let node = start(data_dir.clone()).await;
     let handle = node.handle();
     assert_eq!(handle.revision().get(), 1_000_006);
-    assert_eq!(value_at(&handle, "k", 0).await.unwrap().as_deref(), Some("4"));
-    assert_eq!(value_at(&handle, "k", 1_000_006).await.unwrap().as_deref(), Some("4"));
+    assert_eq!(
+        value_at(&handle, "k", 0).await.unwrap().as_deref(),
+        Some("4")
+    );
+    assert_eq!(
+        value_at(&handle, "k", 1_000_006).await.unwrap().as_deref(),
+        Some("4")
+    );
     for gone in [6, 1_000_005] {
-        assert_eq!(value_at(&handle, "k", gone).await.unwrap_err(), Error::Rejected(Rejection::Compacted), "{gone}");
+        assert_eq!(
+            value_at(&handle, "k", gone).await.unwrap_err(),
+            Error::Rejected(Rejection::Compacted),
+            "{gone}"
+        );
     }
     put(&handle, "k", "5", LeaseId::NONE).await;
     drop(handle);
@@ -210,14 +328,25 @@ async fn a_revision_that_was_set_forward_makes_all_before_it_compacted() {
     let node = start(data_dir).await;
     assert_eq!(node.handle().revision().get(), 1_000_007);
     assert_eq!(
-        value_at(&node.handle(), "k", 1_000_006).await.unwrap().as_deref(),
+        value_at(&node.handle(), "k", 1_000_006)
+            .await
+            .unwrap()
+            .as_deref(),
         Some("4"),
         "history goes on from there"
     );
     node.stop().await.unwrap();
 
-    let too_far = RestoreConfig { bump: Some(RevisionBump(u64::MAX)), ..into(folder.path().join("far")) };
-    assert!(restore(&file, &too_far).unwrap_err().to_string().contains("a revision beyond all that there are"));
+    let too_far = RestoreConfig {
+        bump: Some(RevisionBump(u64::MAX)),
+        ..into(folder.path().join("far"))
+    };
+    assert!(
+        restore(&file, &too_far)
+            .unwrap_err()
+            .to_string()
+            .contains("a revision beyond all that there are")
+    );
     assert!(!folder.path().join("far").exists());
 }
 
@@ -227,7 +356,11 @@ struct Others(ClusterId);
 
 impl Peer for Others {
     fn probe(&self, _timeout: Duration) -> Answer<ProbeResponse> {
-        let answer = ProbeResponse { cluster_id: self.0.get(), leader_id: 1, ..ProbeResponse::default() };
+        let answer = ProbeResponse {
+            cluster_id: self.0.get(),
+            leader_id: 1,
+            ..ProbeResponse::default()
+        };
         future::ready(Ok(answer)).boxed()
     }
 }
@@ -245,13 +378,29 @@ async fn a_request_to_force_new_cluster_holds_for_one_start_also_when_it_is_refu
     let data_dir = folder.path().join("after");
     let mut of_three = into(data_dir.clone());
     for name in ["b", "c"] {
-        of_three.initial_cluster.members.insert(name.to_owned(), vec![format!("http://{name}:1")]);
+        of_three
+            .initial_cluster
+            .members
+            .insert(name.to_owned(), vec![format!("http://{name}:1")]);
     }
     restore(&file, &of_three).unwrap();
-    let owner = LogPlace::on_disk(data_dir.join(LOG)).open().unwrap().owner().unwrap().unwrap();
+    let owner = LogPlace::on_disk(data_dir.join(LOG))
+        .open()
+        .unwrap()
+        .owner()
+        .unwrap()
+        .unwrap();
 
     crate::ask_to_recover(&data_dir).unwrap();
     let refused = force_new_cluster(&config(data_dir.clone()), &Others(owner.cluster)).await;
-    assert!(matches!(refused, Err(Failure::Bootstrap(BootstrapError::NotLost { .. }))), "{refused:?}");
-    force_new_cluster(&config(data_dir), &Others(owner.cluster)).await.unwrap();
+    assert!(
+        matches!(
+            refused,
+            Err(Failure::Bootstrap(BootstrapError::NotLost { .. }))
+        ),
+        "{refused:?}"
+    );
+    force_new_cluster(&config(data_dir), &Others(owner.cluster))
+        .await
+        .unwrap();
 }

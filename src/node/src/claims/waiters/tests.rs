@@ -1,6 +1,9 @@
 //! Waiters with a state machine whose changes arrive late.
 
-use model::{Command, DeleteRequest, Identity, LogId, LogIndex, Op, Proposal, PutRequest, Rejection, Term, TxnRequest};
+use model::{
+    Command, DeleteRequest, Identity, LogId, LogIndex, Op, Proposal, PutRequest, Rejection, Term,
+    TxnRequest,
+};
 use recipes::{PLACES_MAX, contender_key};
 use state::{Machine, MemoryPlace, Payload};
 
@@ -31,44 +34,89 @@ fn prepare() -> (Rig, WaitersHandle, Waiters) {
     let (sender, receiver) = facts();
     let metrics = Arc::<Metrics>::default();
     let (handle, waiters) = waiters(machine.reader(), Arc::clone(&metrics), receiver);
-    (Rig { machine, sender, metrics, next: 0 }, handle, waiters)
+    (
+        Rig {
+            machine,
+            sender,
+            metrics,
+            next: 0,
+        },
+        handle,
+        waiters,
+    )
 }
 
 impl Rig {
     /// Applies a command. The test passes its changes to the waiters later.
     fn apply(&mut self, command: Command) -> Arc<AppliedBatch> {
-        let log_id = LogId { term: Term::new(1), index: LogIndex::new(self.next) };
+        let log_id = LogId {
+            term: Term::new(1),
+            index: LogIndex::new(self.next),
+        };
         self.next += 1;
-        let proposal =
-            Proposal { id: self.next, proposed_at_ms: 0, has_turn: false, identity: Identity::default(), command };
-        let entry = state::Entry { log_id, payload: Payload::Command(proposal.encode()) };
+        let proposal = Proposal {
+            id: self.next,
+            proposed_at_ms: 0,
+            has_turn: false,
+            identity: Identity::default(),
+            command,
+        };
+        let entry = state::Entry {
+            log_id,
+            payload: Payload::Command(proposal.encode()),
+        };
         Arc::new(self.machine.apply(vec![entry]).unwrap().batch)
     }
 
     fn enqueue(&mut self, lease: i64) -> Arc<AppliedBatch> {
         let key = contender_key(&Bytes::from_static(LINE), LeaseId::new(lease));
-        self.apply(Command::Put(PutRequest { key, ..PutRequest::default() }))
+        self.apply(Command::Put(PutRequest {
+            key,
+            ..PutRequest::default()
+        }))
     }
 
     fn put(&mut self, key: String, kib: i64) -> Arc<AppliedBatch> {
         let value = vec![0; usize::try_from(kib).unwrap() * 1024].into();
-        self.apply(Command::Put(PutRequest { key: key.into(), value, ..PutRequest::default() }))
+        self.apply(Command::Put(PutRequest {
+            key: key.into(),
+            value,
+            ..PutRequest::default()
+        }))
     }
 
     fn release(&mut self, lease: i64) -> Arc<AppliedBatch> {
         let key = contender_key(&Bytes::from_static(LINE), LeaseId::new(lease));
-        self.apply(Command::Delete(DeleteRequest { range: KeyRange::Single(key), prev_kv: false }))
+        self.apply(Command::Delete(DeleteRequest {
+            range: KeyRange::Single(key),
+            prev_kv: false,
+        }))
     }
 }
 
 /// A claim that a request made and read at `revision`.
 fn claim(lease: i64, revision: Revision) -> ClaimToWatch {
-    claim_on(vec![Place::Mutex { prefix: Bytes::from_static(LINE) }], lease, revision)
+    claim_on(
+        vec![Place::Mutex {
+            prefix: Bytes::from_static(LINE),
+        }],
+        lease,
+        revision,
+    )
 }
 
 fn claim_on(places: Vec<Place>, lease: i64, revision: Revision) -> ClaimToWatch {
-    let claim = FollowedClaim { token: revision, lease: LeaseId::new(lease), places, user: String::new() };
-    ClaimToWatch { claim, seen_at: revision, notify_on: NotifyOn::Decision }
+    let claim = FollowedClaim {
+        token: revision,
+        lease: LeaseId::new(lease),
+        places,
+        user: String::new(),
+    };
+    ClaimToWatch {
+        claim,
+        seen_at: revision,
+        notify_on: NotifyOn::Decision,
+    }
 }
 
 /// Makes a claim that waits behind a holder in the line of `prefix`, and follows it for `user`.
@@ -76,12 +124,19 @@ fn wait_in(rig: &mut Rig, waiters: &mut Waiters, prefix: &str, user: &str) -> Cl
     waiters.follow(&rig.put(format!("{prefix}1"), 0));
     let made = rig.put(format!("{prefix}2"), 0);
     waiters.follow(&made);
-    let mut waits = claim_on(vec![Place::Mutex { prefix: prefix.to_owned().into() }], 2, made.revision);
+    let mut waits = claim_on(
+        vec![Place::Mutex {
+            prefix: prefix.to_owned().into(),
+        }],
+        2,
+        made.revision,
+    );
     waits.claim.user = user.to_owned();
     waiters.register(waits).unwrap()
 }
 
-/// A claim that joins the line during a hand-off, at a newer revision than this task has seen, does not delay the hand-off until the next sweep.
+/// A claim that joins the line during a hand-off, at a newer revision than this task has seen, does
+/// not delay the hand-off until the next sweep.
 #[tokio::test(start_paused = true)]
 async fn who_joins_early_does_not_hide_a_release_from_who_waits() {
     let (mut rig, handle) = start();
@@ -104,12 +159,19 @@ async fn who_joins_early_does_not_hide_a_release_from_who_waits() {
     let begun = Instant::now();
     rig.sender.send(&released);
     rig.sender.send(&joined);
-    waiting.wait_for(|state| *state == Some(ClaimStatus::Granted)).await.unwrap();
-    assert_eq!(*joining.await.unwrap().borrow(), Some(ClaimStatus::Queued { ahead: 1 }));
+    waiting
+        .wait_for(|state| *state == Some(ClaimStatus::Granted))
+        .await
+        .unwrap();
+    assert_eq!(
+        *joining.await.unwrap().borrow(),
+        Some(ClaimStatus::Queued { ahead: 1 })
+    );
     assert!(begun.elapsed() < SWEEP_INTERVAL, "told by the sweep");
 }
 
-/// A client that waits only for the lock is not woken by earlier hand-overs, and can still read its position.
+/// A client that waits only for the lock is not woken by earlier hand-overs, and can still read its
+/// position.
 #[tokio::test(start_paused = true)]
 async fn a_hand_over_wakes_the_next_alone() {
     let (mut rig, handle) = start();
@@ -117,9 +179,16 @@ async fn a_hand_over_wakes_the_next_alone() {
     let claims: Vec<_> = (1..=4).map(|lease| rig.enqueue(lease)).collect();
     claims.iter().for_each(|batch| rig.sender.send(batch));
     let mut followed = Vec::new();
-    for (lease, notify_on) in [(2, NotifyOn::Decision), (3, NotifyOn::Decision), (4, NotifyOn::Moves)] {
+    for (lease, notify_on) in [
+        (2, NotifyOn::Decision),
+        (3, NotifyOn::Decision),
+        (4, NotifyOn::Moves),
+    ] {
         let made_at = claims[lease - 1].revision;
-        let claim = ClaimToWatch { notify_on, ..claim(i64::try_from(lease).unwrap(), made_at) };
+        let claim = ClaimToWatch {
+            notify_on,
+            ..claim(i64::try_from(lease).unwrap(), made_at)
+        };
         followed.push(handle.watch(claim).await.unwrap().state);
     }
     let released = rig.release(1);
@@ -130,24 +199,39 @@ async fn a_hand_over_wakes_the_next_alone() {
     let places: Vec<_> = followed.iter().map(|state| *state.borrow()).collect();
     assert_eq!(
         places,
-        [Some(ClaimStatus::Granted), Some(ClaimStatus::Queued { ahead: 1 }), Some(ClaimStatus::Queued { ahead: 2 })]
+        [
+            Some(ClaimStatus::Granted),
+            Some(ClaimStatus::Queued { ahead: 1 }),
+            Some(ClaimStatus::Queued { ahead: 2 })
+        ]
     );
     tokio::time::sleep(2 * SWEEP_INTERVAL).await;
     assert_eq!(rig.metrics.claim_waits.counts().count, 1);
     assert_eq!(rig.metrics.claims_waiting.load(Ordering::Relaxed), 2);
 }
 
-/// Any client can write a record with nested locks. Each of them has all keys below the innermost one.
+/// Any client can write a record with nested locks. Each of them has all keys below the innermost
+/// one.
 #[tokio::test]
 async fn a_claim_on_too_many_contenders_is_refused() {
     let (mut rig, handle) = start();
-    let lines: Vec<Bytes> = (0..PLACES_MAX).map(|depth| [LINE, &vec![b'/'; depth]].concat().into()).collect();
+    let lines: Vec<Bytes> = (0..PLACES_MAX)
+        .map(|depth| [LINE, &vec![b'/'; depth]].concat().into())
+        .collect();
     for lease in 0..=LINE_KEYS_MAX / PLACES_MAX as i64 {
         let key = contender_key(&lines[PLACES_MAX - 1], LeaseId::new(lease));
-        rig.apply(Command::Put(PutRequest { key, ..PutRequest::default() }));
+        rig.apply(Command::Put(PutRequest {
+            key,
+            ..PutRequest::default()
+        }));
     }
     let on = |lines: &[Bytes]| {
-        let places = lines.iter().map(|prefix| Place::Mutex { prefix: prefix.clone() }).collect();
+        let places = lines
+            .iter()
+            .map(|prefix| Place::Mutex {
+                prefix: prefix.clone(),
+            })
+            .collect();
         claim_on(places, 1, Revision::FIRST)
     };
     let refused = handle.watch(on(&lines)).await.map(|watched| watched.head);
@@ -163,9 +247,18 @@ async fn requests_for_a_long_line_do_not_queue_up_before_those_of_another_user()
         rig.put(format!("/long/{number}"), 0);
     }
     let ask = |user: &str, prefix: &'static str| {
-        let mut asked = claim_on(vec![Place::Mutex { prefix: prefix.into() }], 1, Revision::FIRST);
+        let mut asked = claim_on(
+            vec![Place::Mutex {
+                prefix: prefix.into(),
+            }],
+            1,
+            Revision::FIRST,
+        );
         asked.claim.user = user.to_owned();
-        assert!(handle.watch(asked).now_or_never().is_none(), "the client hangs up");
+        assert!(
+            handle.watch(asked).now_or_never().is_none(),
+            "the client hangs up"
+        );
     };
     for _ in 0..3 {
         ask("greedy", "/long/");
@@ -182,20 +275,38 @@ async fn a_sweep_notifies_each_lock_set_once_and_in_parts() {
     const LOCKS: usize = 16;
     const SETS: usize = 300;
     let (mut rig, _handle, mut waiters) = prepare();
-    let place = |lock: usize| Place::Mutex { prefix: format!("/locks/{lock}/").into() };
+    let place = |lock: usize| Place::Mutex {
+        prefix: format!("/locks/{lock}/").into(),
+    };
     let places: Vec<Place> = (0..LOCKS).map(place).collect();
     let for_keys = |lease: i64, op: fn(Bytes) -> Op| {
-        let success = places.iter().map(|place| op(place.key(LeaseId::new(lease)))).collect();
-        Command::Txn(TxnRequest { success, ..TxnRequest::default() })
+        let success = places
+            .iter()
+            .map(|place| op(place.key(LeaseId::new(lease))))
+            .collect();
+        Command::Txn(TxnRequest {
+            success,
+            ..TxnRequest::default()
+        })
     };
     let mut followed = Vec::new();
     for lease in (1..).take(SETS) {
-        let made = rig.apply(for_keys(lease, |key| Op::Put(PutRequest { key, ..PutRequest::default() })));
+        let made = rig.apply(for_keys(lease, |key| {
+            Op::Put(PutRequest {
+                key,
+                ..PutRequest::default()
+            })
+        }));
         waiters.follow(&made);
         let set = claim_on(places.clone(), lease, made.revision);
         followed.push(waiters.register(set).unwrap().state);
     }
-    let release = for_keys(1, |key| Op::Delete(DeleteRequest { range: KeyRange::Single(key), prev_kv: false }));
+    let release = for_keys(1, |key| {
+        Op::Delete(DeleteRequest {
+            range: KeyRange::Single(key),
+            prev_kv: false,
+        })
+    });
     waiters.follow(&rig.apply(release));
     assert_eq!(*followed[1].borrow(), Some(ClaimStatus::Granted));
 
@@ -207,18 +318,46 @@ async fn a_sweep_notifies_each_lock_set_once_and_in_parts() {
         waiters.continue_sweep();
     }
     assert!(!waiters.is_sweeping());
-    assert_eq!(*followed[SETS - 1].borrow(), Some(ClaimStatus::Queued { ahead: SETS - 2 }));
+    assert_eq!(
+        *followed[SETS - 1].borrow(),
+        Some(ClaimStatus::Queued { ahead: SETS - 2 })
+    );
 }
 
-/// Follows lock sets with the places of more than two steps. Each set has its own locks, and waits for the keys below `/held/`.
-fn many_waiting_sets(rig: &mut Rig, waiters: &mut Waiters) -> Vec<(ClaimToWatch, latest::Receiver<ClaimState>)> {
-    let put = |key: Bytes| Op::Put(PutRequest { key, ..PutRequest::default() });
+/// Follows lock sets with the places of more than two steps. Each set has its own locks, and waits
+/// for the keys below `/held/`.
+fn many_waiting_sets(
+    rig: &mut Rig,
+    waiters: &mut Waiters,
+) -> Vec<(ClaimToWatch, latest::Receiver<ClaimState>)> {
+    let put = |key: Bytes| {
+        Op::Put(PutRequest {
+            key,
+            ..PutRequest::default()
+        })
+    };
     let follow = |set: usize| {
-        let line = |lock| if lock == 0 { format!("/held/{set}/") } else { format!("/free/{set}/{lock}/") };
-        let places: Vec<Place> = (0..PLACES_MAX).map(|lock| Place::Mutex { prefix: line(lock).into() }).collect();
+        let line = |lock| {
+            if lock == 0 {
+                format!("/held/{set}/")
+            } else {
+                format!("/free/{set}/{lock}/")
+            }
+        };
+        let places: Vec<Place> = (0..PLACES_MAX)
+            .map(|lock| Place::Mutex {
+                prefix: line(lock).into(),
+            })
+            .collect();
         waiters.follow(&rig.put(format!("/held/{set}/1"), 0));
-        let success = places.iter().map(|place| put(place.key(LeaseId::new(2)))).collect();
-        let made = rig.apply(Command::Txn(TxnRequest { success, ..TxnRequest::default() }));
+        let success = places
+            .iter()
+            .map(|place| put(place.key(LeaseId::new(2))))
+            .collect();
+        let made = rig.apply(Command::Txn(TxnRequest {
+            success,
+            ..TxnRequest::default()
+        }));
         waiters.follow(&made);
         let asked = claim_on(places, 2, made.revision);
         (asked.clone(), waiters.register(asked).unwrap().state)
@@ -228,8 +367,15 @@ fn many_waiting_sets(rig: &mut Rig, waiters: &mut Waiters) -> Vec<(ClaimToWatch,
 
 #[tokio::test]
 async fn one_change_decides_many_claims_in_steps() {
-    let delete = |range| Op::Delete(DeleteRequest { range, prev_kv: false });
-    let lines = (0..=2 * STEP_PLACES / PLACES_MAX).map(|set| set.to_string()).chain(["other".to_owned()]);
+    let delete = |range| {
+        Op::Delete(DeleteRequest {
+            range,
+            prev_kv: false,
+        })
+    };
+    let lines = (0..=2 * STEP_PLACES / PLACES_MAX)
+        .map(|set| set.to_string())
+        .chain(["other".to_owned()]);
     let holders = lines.map(|line| KeyRange::Single(format!("/held/{line}/1").into()));
     let changes = [
         (holders.map(delete).collect(), Some(ClaimStatus::Granted)),
@@ -239,12 +385,30 @@ async fn one_change_decides_many_claims_in_steps() {
         let (mut rig, _handle, mut waiters) = prepare();
         let followed = many_waiting_sets(&mut rig, &mut waiters);
         let other = wait_in(&mut rig, &mut waiters, "/held/other/", "other");
-        let undecided = || followed.iter().filter(|(_, state)| *state.borrow() != decision);
-        waiters.follow(&rig.apply(Command::Txn(TxnRequest { success, ..TxnRequest::default() })));
-        assert_eq!(undecided().count(), followed.len() - STEP_PLACES / PLACES_MAX);
-        assert_eq!(*other.state.borrow(), decision, "another user has its own limit");
+        let undecided = || {
+            followed
+                .iter()
+                .filter(|(_, state)| *state.borrow() != decision)
+        };
+        waiters.follow(&rig.apply(Command::Txn(TxnRequest {
+            success,
+            ..TxnRequest::default()
+        })));
+        assert_eq!(
+            undecided().count(),
+            followed.len() - STEP_PLACES / PLACES_MAX
+        );
+        assert_eq!(
+            *other.state.borrow(),
+            decision,
+            "another user has its own limit"
+        );
         let asked = undecided().next().unwrap().0.clone();
-        assert_eq!(*waiters.register(asked).unwrap().state.borrow(), decision, "a new request gets no old state");
+        assert_eq!(
+            *waiters.register(asked).unwrap().state.borrow(),
+            decision,
+            "a new request gets no old state"
+        );
         while waiters.is_sweeping() {
             waiters.continue_sweep();
         }
@@ -273,7 +437,9 @@ async fn a_record_with_other_places_neither_shares_nor_ends_the_state_of_a_claim
     let own = handle.watch(claim(1, made.revision)).await.unwrap().state;
     for (prefix, state) in [("/other/", None), ("/locks/a/", Some(ClaimStatus::Granted))] {
         let mut forged = claim(1, made.revision);
-        forged.claim.places.push(Place::Mutex { prefix: prefix.into() });
+        forged.claim.places.push(Place::Mutex {
+            prefix: prefix.into(),
+        });
         assert_eq!(*handle.watch(forged).await.unwrap().state.borrow(), state);
         assert_eq!(*own.borrow(), Some(ClaimStatus::Granted));
     }
@@ -285,8 +451,11 @@ async fn claims_with_the_same_key_are_all_lost_with_it() {
     let made = rig.enqueue(1);
     waiters.follow(&made);
     let mut twice = claim(1, made.revision);
-    twice.claim.places.push(Place::Mutex { prefix: LINE.into() });
-    let followed = [claim(1, made.revision), twice].map(|claim| waiters.register(claim).unwrap().state);
+    twice.claim.places.push(Place::Mutex {
+        prefix: LINE.into(),
+    });
+    let followed =
+        [claim(1, made.revision), twice].map(|claim| waiters.register(claim).unwrap().state);
     waiters.follow(&rig.release(1));
     assert_eq!(followed.map(|state| *state.borrow()), [None, None]);
     assert!(waiters.by_key.is_empty());
@@ -295,13 +464,34 @@ async fn claims_with_the_same_key_are_all_lost_with_it() {
 #[tokio::test]
 async fn a_key_joins_all_its_lines_among_similar_ones() {
     let (mut rig, _handle, mut waiters) = prepare();
-    let prefixes = ["/", "/a/", "/a//", "/a/ba/", "/a/bba/", "/a/bbb/", "/a/bbb/a/", "/a/bbb/c/", "/a/bbc/", "b/"];
+    let prefixes = [
+        "/",
+        "/a/",
+        "/a//",
+        "/a/ba/",
+        "/a/bba/",
+        "/a/bbb/",
+        "/a/bbb/a/",
+        "/a/bbb/c/",
+        "/a/bbc/",
+        "b/",
+    ];
     let _followed = prefixes.map(|prefix| wait_in(&mut rig, &mut waiters, prefix, ""));
-    for key in ["/a/bbbb", "/a/bbb/", "/a/bbb/b/x", "/a/bbb/c/d/e", "/a///", "/b", "b", "c/"] {
+    for key in [
+        "/a/bbbb",
+        "/a/bbb/",
+        "/a/bbb/b/x",
+        "/a/bbb/c/d/e",
+        "/a///",
+        "/b",
+        "b",
+        "c/",
+    ] {
         let made = rig.put(key.to_owned(), 0);
         waiters.follow(&made);
         for prefix in prefixes {
-            let has_joined = waiters.contenders.by_prefix[prefix.as_bytes()].has(made.revision, &key.into());
+            let has_joined =
+                waiters.contenders.by_prefix[prefix.as_bytes()].has(made.revision, &key.into());
             assert_eq!(has_joined, key.starts_with(prefix), "{key} in {prefix}");
         }
     }
@@ -313,7 +503,10 @@ async fn many_short_lines_of_one_namespace_end_no_wait_in_a_longer_line_of_anoth
     let own = wait_in(&mut rig, &mut waiters, "/own/x/", "a");
     waiters.follow(&rig.put("/own/x/large".to_owned(), USER_WEIGHT_MAX / 8));
     let prefixes: Vec<_> = (0..10).map(|nth| format!("/shared/{nth}/")).collect();
-    let shared: Vec<_> = prefixes.iter().map(|prefix| wait_in(&mut rig, &mut waiters, prefix, "a")).collect();
+    let shared: Vec<_> = prefixes
+        .iter()
+        .map(|prefix| wait_in(&mut rig, &mut waiters, prefix, "a"))
+        .collect();
     for prefix in prefixes {
         waiters.follow(&rig.put(format!("{prefix}large"), USER_WEIGHT_MAX / 10));
     }
@@ -325,7 +518,12 @@ async fn many_short_lines_of_one_namespace_end_no_wait_in_a_longer_line_of_anoth
 async fn lines_that_grow_beyond_the_limit_end_the_heaviest_waits_of_their_user_alone() {
     for is_missed in [false, true] {
         let (mut rig, _handle, mut waiters) = prepare();
-        let lines = [("/a/", "a"), ("/a/x/", "a"), ("/a/small/", "a"), ("/b/", "b")];
+        let lines = [
+            ("/a/", "a"),
+            ("/a/x/", "a"),
+            ("/a/small/", "a"),
+            ("/b/", "b"),
+        ];
         let followed = lines.map(|(prefix, user)| wait_in(&mut rig, &mut waiters, prefix, user));
         for (nth, prefix) in (0..7).flat_map(|nth| [(nth, "/a/x/"), (nth, "/b/")]) {
             let made = rig.put(format!("{prefix}large{nth}"), USER_WEIGHT_MAX / 10);
@@ -336,11 +534,20 @@ async fn lines_that_grow_beyond_the_limit_end_the_heaviest_waits_of_their_user_a
         if is_missed {
             waiters.look_at_state();
         }
-        assert_eq!(followed.each_ref().map(ClaimWatch::is_closed), [true, false, false, false]);
+        assert_eq!(
+            followed.each_ref().map(ClaimWatch::is_closed),
+            [true, false, false, false]
+        );
         assert!(!waiters.contenders.by_prefix.contains_key(&b"/a/"[..]));
 
         // The claim in the outer line was the second write.
-        let mut again = claim_on(vec![Place::Mutex { prefix: "/a/".into() }], 2, Revision::FIRST.next().next());
+        let mut again = claim_on(
+            vec![Place::Mutex {
+                prefix: "/a/".into(),
+            }],
+            2,
+            Revision::FIRST.next().next(),
+        );
         again.claim.user = "a".to_owned();
         assert_eq!(waiters.register(again).err(), Some(TOO_MANY_CONTENDERS));
     }

@@ -22,17 +22,26 @@ async fn started(folder: &Path) -> (Node, Handle) {
 }
 
 async fn put(handle: &Handle, key: &'static str) -> Revision {
-    let put = PutRequest { key: key.into(), value: key.into(), ..PutRequest::default() };
+    let put = PutRequest {
+        key: key.into(),
+        value: key.into(),
+        ..PutRequest::default()
+    };
     handle.put(Identity::default(), put).await.unwrap().revision
 }
 
 async fn delete(handle: &Handle, key: &'static str) {
-    let delete = DeleteRequest { range: KeyRange::Single(key.into()), prev_kv: false };
+    let delete = DeleteRequest {
+        range: KeyRange::Single(key.into()),
+        prev_kv: false,
+    };
     handle.delete(Identity::default(), delete).await.unwrap();
 }
 
 fn names(keys: &Keys) -> Vec<&str> {
-    keys.iter().map(|kv| std::str::from_utf8(&kv.key).unwrap()).collect()
+    keys.iter()
+        .map(|kv| std::str::from_utf8(&kv.key).unwrap())
+        .collect()
 }
 
 #[tokio::test]
@@ -40,18 +49,27 @@ async fn every_revision_that_touches_the_keys_is_shown_once() {
     let folder = tempfile::tempdir().unwrap();
     let (node, handle) = started(folder.path()).await;
     put(&handle, "/ns/a").await;
-    let mut follower = handle.follow_keys(&Identity::default(), below()).await.unwrap();
+    let mut follower = handle
+        .follow_keys(&Identity::default(), below())
+        .await
+        .unwrap();
     assert_eq!(names(follower.keys()), ["/ns/a"]);
     put(&handle, "/elsewhere").await;
     let second = put(&handle, "/ns/b").await;
     delete(&handle, "/ns/a").await;
     assert_eq!(follower.next_update().await.unwrap(), KeysUpdate::Changed);
-    assert_eq!((names(follower.keys()), follower.keys().revision()), (vec!["/ns/a", "/ns/b"], second));
+    assert_eq!(
+        (names(follower.keys()), follower.keys().revision()),
+        (vec!["/ns/a", "/ns/b"], second)
+    );
     assert_eq!(follower.next_update().await.unwrap(), KeysUpdate::Changed);
     assert_eq!(names(follower.keys()), ["/ns/b"]);
     assert_eq!(follower.keys().first_created().unwrap().key, "/ns/b");
 
-    let mut again = handle.follow_keys_since(&Identity::default(), below(), second.previous()).await.unwrap();
+    let mut again = handle
+        .follow_keys_since(&Identity::default(), below(), second.previous())
+        .await
+        .unwrap();
     assert_eq!(names(again.keys()), ["/ns/a"], "as it was then");
     again.next_update().await.unwrap();
     again.next_update().await.unwrap();
@@ -66,23 +84,50 @@ async fn neither_compaction_nor_the_end_of_the_member_is_a_change() {
     let first = put(&handle, "/ns/a").await;
     put(&handle, "/ns/b").await;
     let head = put(&handle, "/ns/c").await;
-    handle.maintenance().compact(Identity::default(), head, false).await.unwrap();
-    let compacted = handle.follow_keys_since(&Identity::default(), below(), first).await.unwrap_err();
+    handle
+        .maintenance()
+        .compact(Identity::default(), head, false)
+        .await
+        .unwrap();
+    let compacted = handle
+        .follow_keys_since(&Identity::default(), below(), first)
+        .await
+        .unwrap_err();
     assert_eq!(compacted, Rejection::Compacted.into());
 
     let unmet = |keys: &Keys| keys.get(b"/ns/a").is_none().then_some(());
     let waiting = tokio::spawn({
         let handle = handle.clone();
-        async move { handle.wait_until(&Identity::default(), below(), Duration::from_secs(60), unmet).await }
+        async move {
+            handle
+                .wait_until(
+                    &Identity::default(),
+                    below(),
+                    Duration::from_secs(60),
+                    unmet,
+                )
+                .await
+        }
     });
     // The waiting request follows the keys as soon as a later follower has returned a change.
-    let mut follower = handle.follow_keys(&Identity::default(), below()).await.unwrap();
+    let mut follower = handle
+        .follow_keys(&Identity::default(), below())
+        .await
+        .unwrap();
     let head = put(&handle, "/ns/d").await;
     follower.next_update().await.unwrap();
-    handle.maintenance().compact(Identity::default(), head, false).await.unwrap();
+    handle
+        .maintenance()
+        .compact(Identity::default(), head, false)
+        .await
+        .unwrap();
     assert!(!waiting.is_finished());
     node.stop().await.unwrap();
-    assert_eq!(waiting.await.unwrap(), Ok(None), "the member stopped before the condition was true");
+    assert_eq!(
+        waiting.await.unwrap(),
+        Ok(None),
+        "the member stopped before the condition was true"
+    );
 }
 
 #[tokio::test]
@@ -90,9 +135,20 @@ async fn what_is_true_already_is_found_without_waiting_and_what_never_is_ends_wi
     let folder = tempfile::tempdir().unwrap();
     let (node, handle) = started(folder.path()).await;
     put(&handle, "/ns/a").await;
-    let decided = handle.wait_until(&Identity::default(), below(), Duration::ZERO, |keys| Some(keys.len())).await;
+    let decided = handle
+        .wait_until(&Identity::default(), below(), Duration::ZERO, |keys| {
+            Some(keys.len())
+        })
+        .await;
     assert_eq!(decided, Ok(Some(1)));
-    let undecided = handle.wait_until(&Identity::default(), below(), Duration::from_millis(20), |_| None::<()>).await;
+    let undecided = handle
+        .wait_until(
+            &Identity::default(),
+            below(),
+            Duration::from_millis(20),
+            |_| None::<()>,
+        )
+        .await;
     assert_eq!(undecided, Ok(None));
     node.stop().await.unwrap();
 }
@@ -102,14 +158,27 @@ async fn a_user_follows_so_many_keys_at_a_time() {
     let folder = tempfile::tempdir().unwrap();
     let (node, handle) = started(folder.path()).await;
     for key in ["/ns/a", "/ns/b"] {
-        let put = PutRequest { key: key.into(), value: vec![7; 600_000].into(), ..PutRequest::default() };
+        let put = PutRequest {
+            key: key.into(),
+            value: vec![7; 600_000].into(),
+            ..PutRequest::default()
+        };
         handle.put(Identity::default(), put).await.unwrap();
     }
     let follow = async || handle.follow_keys(&Identity::default(), below()).await;
     let first = follow().await.unwrap();
-    let reads = || handle.context().metrics.ranges.load(std::sync::atomic::Ordering::Relaxed);
+    let reads = || {
+        handle
+            .context()
+            .metrics
+            .ranges
+            .load(std::sync::atomic::Ordering::Relaxed)
+    };
     let before = reads();
-    assert_eq!(follow().await.unwrap_err(), Error::LimitReached("followed keys"));
+    assert_eq!(
+        follow().await.unwrap_err(),
+        Error::LimitReached("followed keys")
+    );
     assert_eq!(reads(), before, "the refusal needs no read");
     drop(first);
     let mut first = follow().await.unwrap();
@@ -125,17 +194,29 @@ async fn requests_that_wait_together_share_the_keys_and_their_summaries() {
     let folder = tempfile::tempdir().unwrap();
     let (node, handle) = started(folder.path()).await;
     for key in ["/ns/a", "/ns/b"] {
-        let put = PutRequest { key: key.into(), value: vec![7; 300_000].into(), ..PutRequest::default() };
+        let put = PutRequest {
+            key: key.into(),
+            value: vec![7; 300_000].into(),
+            ..PutRequest::default()
+        };
         handle.put(Identity::default(), put).await.unwrap();
     }
-    let (caller, prefix) = (Identity::default(), Bytes::from_static(BELOW));
-    let wait = |since, wait| handle.wait_together(&caller, &prefix, since, wait, Keys::len, |keys| *keys == 3);
-    let waiting = futures::future::join_all((0..50).map(|_| wait(Revision::ZERO, Duration::from_secs(60))));
+    let caller = Identity::default();
+    let prefix = Bytes::from_static(BELOW);
+    let wait = |since, wait| {
+        handle.wait_together(&caller, &prefix, since, wait, Keys::len, |keys| *keys == 3)
+    };
+    let waiting =
+        futures::future::join_all((0..50).map(|_| wait(Revision::ZERO, Duration::from_secs(60))));
     let changes = async {
         wait(Revision::ZERO, Duration::ZERO).await.unwrap();
         let elsewhere = put(&handle, "/elsewhere").await;
         let (revision, keys) = wait(elsewhere, Duration::ZERO).await.unwrap();
-        assert_eq!((revision, *keys), (elsewhere, 2), "the summary is as new as the request needs");
+        assert_eq!(
+            (revision, *keys),
+            (elsewhere, 2),
+            "the summary is as new as the request needs"
+        );
         put(&handle, "/ns/c").await
     };
     let (answers, third) = tokio::join!(waiting, changes);
@@ -150,9 +231,21 @@ async fn requests_that_wait_together_share_the_keys_and_their_summaries() {
 #[test]
 fn followed_keys_do_not_keep_the_message_of_an_event() {
     let message = Bytes::from(b"key and value".to_vec());
-    let kv = KeyValue { key: message.slice(..3), value: message.slice(8..), ..KeyValue::default() };
-    let mut keys = Keys { by_name: BTreeMap::new(), revision: Revision::ZERO, bytes: 0 };
-    keys.follow(&Event { kind: EventKind::Put, kv, previous: None });
+    let kv = KeyValue {
+        key: message.slice(..3),
+        value: message.slice(8..),
+        ..KeyValue::default()
+    };
+    let mut keys = Keys {
+        by_name: BTreeMap::new(),
+        revision: Revision::ZERO,
+        bytes: 0,
+    };
+    keys.follow(&Event {
+        kind: EventKind::Put,
+        kv,
+        previous: None,
+    });
     assert!(message.is_unique() && keys.get(b"key").unwrap().value == "value");
 }
 
@@ -160,15 +253,31 @@ fn followed_keys_do_not_keep_the_message_of_an_event() {
 async fn the_shared_followers_of_two_tenants_without_a_namespace_have_separate_limits() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(directory.path().join("a")).await;
-    let (handle, mut followers) = (node.handle(), Vec::new());
+    let handle = node.handle();
+    let mut followers = Vec::new();
     for prefix in ["a-", "b-"] {
         let grant = Grant::new(vec![(RightSet::of(&[Right::Read]), prefix.into())]).unwrap();
-        let tenant = Identity::of_subject(prefix.to_owned(), grant.of_tenant("issuer", prefix).into());
+        let tenant =
+            Identity::of_subject(prefix.to_owned(), grant.of_tenant("issuer", prefix).into());
         for number in 0..22 {
-            let (key, value) = (format!("{prefix}{number}").into(), vec![0; 50_000].into());
-            handle.put(Identity::default(), PutRequest { key, value, ..PutRequest::default() }).await.unwrap();
+            let key = format!("{prefix}{number}").into();
+            let value = vec![0; 50_000].into();
+            handle
+                .put(
+                    Identity::default(),
+                    PutRequest {
+                        key,
+                        value,
+                        ..PutRequest::default()
+                    },
+                )
+                .await
+                .unwrap();
         }
-        let follower = handle.follow_keys(&tenant, KeyRange::prefix(prefix.into())).await.unwrap();
+        let follower = handle
+            .follow_keys(&tenant, KeyRange::prefix(prefix.into()))
+            .await
+            .unwrap();
         followers.push(follower.for_member().unwrap());
     }
     drop((handle, followers));

@@ -36,14 +36,30 @@ fn propose(
 }
 
 /// Renews a checkpointed lease. The proposal that voids the checkpoint has the outcome `proposed`.
-fn renewed(proposed: Proposed) -> (Checkpoints, LeaseTable, oneshot::Receiver<KeepAliveAnswer>, Instant) {
+fn renewed(
+    proposed: Proposed,
+) -> (
+    Checkpoints,
+    LeaseTable,
+    oneshot::Receiver<KeepAliveAnswer>,
+    Instant,
+) {
     let (mut table, now) = checkpointed(Instant::now());
     let mut checkpoints = Checkpoints::default();
     let (answer, answered) = oneshot::channel();
-    assert_eq!(table.renew(id(1), now), crate::leases::table::Renewal::Checkpointed { ttl: TTL });
+    assert_eq!(
+        table.renew(id(1), now),
+        crate::leases::table::Renewal::Checkpointed { ttl: TTL }
+    );
     checkpoints.void(id(1), TTL, answer);
     let entry = propose(&mut checkpoints, &mut table, now, proposed).unwrap();
-    assert_eq!(entry, [LeaseCheckpoint { id: id(1), remaining: 0 }]);
+    assert_eq!(
+        entry,
+        [LeaseCheckpoint {
+            id: id(1),
+            remaining: 0
+        }]
+    );
     (checkpoints, table, answered, now)
 }
 
@@ -54,13 +70,27 @@ fn a_renewal_is_promised_when_the_log_says_nothing_else_any_more() {
     checkpoints.void(id(1), TTL, again);
     let proposed = checkpoints.proposed().now_or_never().unwrap();
     checkpoints.answered(&mut table, proposed, LogIndex::new(6), now);
-    assert!(answered.try_recv().is_err(), "applied, and not followed yet");
-    assert_eq!(propose(&mut checkpoints, &mut table, now, Ok(LogIndex::new(8))), None, "one at a time");
+    assert!(
+        answered.try_recv().is_err(),
+        "applied, and not followed yet"
+    );
+    assert_eq!(
+        propose(&mut checkpoints, &mut table, now, Ok(LogIndex::new(8))),
+        None,
+        "one at a time"
+    );
     table.checkpoint(id(1), 0, now);
     checkpoints.told(&mut table, LogIndex::new(7));
     assert_eq!(answered.try_recv().unwrap(), Ok(Some(TTL)));
-    assert_eq!(answered_again.try_recv().unwrap(), Ok(Some(TTL)), "one entry serves all");
-    assert_eq!(table.renew(id(1), now), crate::leases::table::Renewal::Renewed { ttl: TTL });
+    assert_eq!(
+        answered_again.try_recv().unwrap(),
+        Ok(Some(TTL)),
+        "one entry serves all"
+    );
+    assert_eq!(
+        table.renew(id(1), now),
+        crate::leases::table::Renewal::Renewed { ttl: TTL }
+    );
 }
 
 #[test]
@@ -75,7 +105,11 @@ fn nothing_is_promised_when_the_entry_failed_or_the_leadership_is_over() {
         checkpoints.answered(&mut table, proposed, LogIndex::new(9), now);
         assert_eq!(answered.try_recv().unwrap(), Err(told));
         let still = crate::leases::table::Renewal::Checkpointed { ttl: TTL };
-        assert_eq!(table.renew(id(1), now), still, "the checkpoint in the log still counts");
+        assert_eq!(
+            table.renew(id(1), now),
+            still,
+            "the checkpoint in the log still counts"
+        );
     }
     let (mut checkpoints, _, mut answered, _) = renewed(Ok(LogIndex::new(7)));
     checkpoints.abandon();
@@ -92,10 +126,12 @@ fn an_entry_of_which_nothing_is_told_holds_nothing_up() {
     assert_eq!(answered.try_recv().unwrap(), Ok(None), "it ended meanwhile");
 }
 
-/// Counts the entries, and the checkpoints in them, for 10,000 leases of 60 s that are granted at intervals of `apart`.
+/// Counts the entries, and the checkpoints in them, for 10,000 leases of 60 s that are granted at
+/// intervals of `apart`.
 fn cost(apart: Duration) -> (usize, usize) {
     let start = Instant::now();
-    let (mut table, mut checkpoints) = (LeaseTable::default(), Checkpoints::default());
+    let mut table = LeaseTable::default();
+    let mut checkpoints = Checkpoints::default();
     table.promote(start, Duration::ZERO, |_| String::new());
     let mut granted = 0;
     let mut entries: Vec<usize> = Vec::new();
@@ -123,9 +159,15 @@ fn cost(apart: Duration) -> (usize, usize) {
 #[test]
 fn ten_thousand_unattended_leases_of_a_minute_cost_at_most_an_entry_a_second() {
     let (entries, checkpoints) = cost(Duration::from_millis(6));
-    assert!(entries <= 110, "{entries} entries in the two minutes that they live");
+    assert!(
+        entries <= 110,
+        "{entries} entries in the two minutes that they live"
+    );
     assert_eq!(checkpoints, 30_000, "three each");
     let (entries, checkpoints) = cost(Duration::ZERO);
-    assert!(entries <= 12, "{entries} entries for leases that are granted at once");
+    assert!(
+        entries <= 12,
+        "{entries} entries for leases that are granted at once"
+    );
     assert_eq!(checkpoints, 30_000);
 }

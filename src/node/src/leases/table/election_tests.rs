@@ -1,7 +1,9 @@
-//! Leases across elections: three tables with one log between them, on a clock that only the test moves.
+//! Leases across elections: three tables with one log between them, on a clock that only the test
+//! moves.
 //!
-//! A client renews a lease for a while, then stops. For all changes of leaders, the lease may not end before its TTL has passed since the
-//! last acknowledged renewal. It has to end within twice its TTL and the time of the elections after that renewal.
+//! A client renews a lease for a while, then stops. For all changes of leaders, the lease may not
+//! end before its TTL has passed since the last acknowledged renewal. It has to end within twice
+//! its TTL and the time of the elections after that renewal.
 
 use super::*;
 
@@ -50,7 +52,12 @@ impl Members {
         for table in &mut tables {
             table.grant(LEASE, ttl, now);
         }
-        Self { tables, leader: None, leaders: 0, told: Vec::new() }
+        Self {
+            tables,
+            leader: None,
+            leaders: 0,
+            told: Vec::new(),
+        }
     }
 
     fn elect(&mut self, now: Instant) {
@@ -72,13 +79,19 @@ impl Members {
 
     /// Applies an entry: at once on the leader, later on the followers.
     fn apply(&mut self, leader: usize, remaining: i64, now: Instant) {
-        self.told.extend((0..self.tables.len()).filter(|member| *member != leader).map(|m| (now + LAG, m, remaining)));
+        self.told.extend(
+            (0..self.tables.len())
+                .filter(|member| *member != leader)
+                .map(|m| (now + LAG, m, remaining)),
+        );
         self.tables[leader].checkpoint(LEASE, remaining, now);
         self.tables[leader].checkpoint_settled([LEASE].into_iter());
     }
 
     fn deliver(&mut self, now: Instant) {
-        let (due, later) = std::mem::take(&mut self.told).into_iter().partition(|(at, ..)| *at <= now);
+        let (due, later) = std::mem::take(&mut self.told)
+            .into_iter()
+            .partition(|(at, ..)| *at <= now);
         self.told = later;
         for (at, member, remaining) in due {
             self.tables[member].checkpoint(LEASE, remaining, at);
@@ -90,7 +103,12 @@ fn run(plan: Plan) -> Run {
     let start = Instant::now();
     let mut members = Members::new(plan.ttl, start);
     members.elect(start);
-    let mut run = Run { acknowledged: start, ended: start, elections: 0, entries: 0 };
+    let mut run = Run {
+        acknowledged: start,
+        ended: start,
+        elections: 0,
+        entries: 0,
+    };
     let mut tenure = plan.tenure;
     let mut deposed_at = start + tenure.saturating_sub(plan.phase);
     let mut renewals = plan.renewals;
@@ -107,7 +125,9 @@ fn run(plan: Plan) -> Run {
             }
             Some(_) | None => {}
         }
-        let Some(leader) = members.leader else { continue };
+        let Some(leader) = members.leader else {
+            continue;
+        };
         if renewals > 0 && now >= next_renewal {
             match members.tables[leader].renew(LEASE, now) {
                 Renewal::Renewed { .. } => {}
@@ -115,9 +135,12 @@ fn run(plan: Plan) -> Run {
                     members.apply(leader, 0, now);
                     run.entries += 1;
                 }
-                Renewal::Ending | Renewal::Unknown => panic!("{plan:?}: renewed in time, and gone: {run:?}"),
+                Renewal::Ending | Renewal::Unknown => {
+                    panic!("{plan:?}: renewed in time, and gone: {run:?}")
+                }
             }
-            (renewals, next_renewal, run.acknowledged) = (renewals - 1, now + seconds(plan.ttl) / 3, now);
+            (renewals, next_renewal, run.acknowledged) =
+                (renewals - 1, now + seconds(plan.ttl) / 3, now);
             if renewals == 0 {
                 // Only elections from here on may extend the lease.
                 run.elections = 0;
@@ -143,14 +166,19 @@ fn check(plan: Plan) -> Run {
     // Rounding up, and the steps of this clock.
     let slack = Duration::from_secs(2);
     let most = ttl * 2 + (GRACE + ELECTION + LAG) * (run.elections + 1) + slack;
-    assert!(lived <= most, "{plan:?}: ended after {lived:?}, more than {most:?}: {run:?}");
+    assert!(
+        lived <= most,
+        "{plan:?}: ended after {lived:?}, more than {most:?}: {run:?}"
+    );
     run
 }
 
 /// Times between elections: from a second to more than a TTL.
 fn tenures(ttl: i64) -> impl Iterator<Item = Duration> {
     let life = seconds(ttl);
-    (1..=24).map(move |sixteenths| life * sixteenths / 16).filter(|tenure| *tenure >= Duration::from_secs(1))
+    (1..=24)
+        .map(move |sixteenths| life * sixteenths / 16)
+        .filter(|tenure| *tenure >= Duration::from_secs(1))
 }
 
 #[test]
@@ -159,7 +187,13 @@ fn k32_whenever_leaders_change_a_lease_that_nobody_renews_ends_in_time() {
         for tenure in tenures(ttl) {
             for phase in (0..8).map(|eighth| tenure * eighth / 8) {
                 for (renewals, next) in [(0, 100), (0, 25), (0, 70), (0, 150), (1, 100), (4, 100)] {
-                    check(Plan { ttl, tenure, next, phase, renewals });
+                    check(Plan {
+                        ttl,
+                        tenure,
+                        next,
+                        phase,
+                        renewals,
+                    });
                 }
             }
         }
@@ -170,14 +204,33 @@ fn k32_whenever_leaders_change_a_lease_that_nobody_renews_ends_in_time() {
 fn k32_a_leader_change_every_half_ttl_does_not_keep_a_lease_alive() {
     for ttl in [6, 30, 60, 300] {
         let tenure = seconds(ttl) / 2;
-        let run = check(Plan { ttl, tenure, next: 100, phase: Duration::ZERO, renewals: 0 });
+        let run = check(Plan {
+            ttl,
+            tenure,
+            next: 100,
+            phase: Duration::ZERO,
+            renewals: 0,
+        });
         assert!(run.elections >= 2, "{run:?}");
     }
 }
 
 #[test]
 fn a_healthy_lease_costs_no_entry_before_the_client_stops_nor_while_leaders_last() {
-    let plan = Plan { ttl: 60, tenure: Duration::from_secs(120), next: 100, phase: Duration::ZERO, renewals: 40 };
-    let (long, short) = (run(plan), run(Plan { renewals: 1, ..plan }));
-    assert!(long.entries <= 4 && short.entries <= 4, "only its end costs something: {long:?} {short:?}");
+    let plan = Plan {
+        ttl: 60,
+        tenure: Duration::from_secs(120),
+        next: 100,
+        phase: Duration::ZERO,
+        renewals: 40,
+    };
+    let long = run(plan);
+    let short = run(Plan {
+        renewals: 1,
+        ..plan
+    });
+    assert!(
+        long.entries <= 4 && short.entries <= 4,
+        "only its end costs something: {long:?} {short:?}"
+    );
 }

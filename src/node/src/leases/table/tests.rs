@@ -27,7 +27,11 @@ fn a_lease_ends_when_its_time_is_up_and_is_taken_once() {
     assert_eq!(table.next_deadline(), Some(after(start, 10)));
     assert_eq!(table.take_due(after(start, 10)), Some(id(1)));
     assert_eq!(table.take_due(after(start, 10)), None);
-    assert_eq!(table.renew(id(1), after(start, 10)), Renewal::Ending, "too late: its revocation is under way");
+    assert_eq!(
+        table.renew(id(1), after(start, 10)),
+        Renewal::Ending,
+        "too late: its revocation is under way"
+    );
     assert!(table.remove(id(1)));
     assert_eq!(table.renew(id(1), after(start, 11)), Renewal::Unknown);
 }
@@ -37,9 +41,18 @@ fn a_keepalive_gives_the_full_life_back() {
     let start = Instant::now();
     let mut table = leading(start);
     table.grant(id(1), 10, start);
-    assert_eq!(table.renew(id(1), after(start, 9)), Renewal::Renewed { ttl: 10 });
+    assert_eq!(
+        table.renew(id(1), after(start, 9)),
+        Renewal::Renewed { ttl: 10 }
+    );
     assert_eq!(table.take_due(after(start, 18)), None);
-    assert_eq!(table.life(id(1), after(start, 12)), Some(LeaseLife { remaining: 7, granted_ttl: 10 }));
+    assert_eq!(
+        table.life(id(1), after(start, 12)),
+        Some(LeaseLife {
+            remaining: 7,
+            granted_ttl: 10
+        })
+    );
     assert_eq!(table.take_due(after(start, 19)), Some(id(1)));
 }
 
@@ -75,25 +88,54 @@ fn k32_a_new_leader_lets_leases_live_longer_but_not_for_ever() {
     let start = Instant::now();
     let mut table = LeaseTable::default();
     table.grant(id(1), 600, start);
-    assert_eq!((table.next_deadline(), table.next_checkpoint()), (None, None), "no clock runs on a follower");
+    assert_eq!(
+        (table.next_deadline(), table.next_checkpoint()),
+        (None, None),
+        "no clock runs on a follower"
+    );
     table.promote(start, GRACE, |_| String::new());
-    assert_eq!(table.next_deadline(), Some(start + Duration::from_secs(600) + GRACE));
+    assert_eq!(
+        table.next_deadline(),
+        Some(start + Duration::from_secs(600) + GRACE)
+    );
     // Applied while another member leads: from then on, the clock of every member counts.
     table.demote(start);
     table.checkpoint(id(1), 200, after(start, 400));
     assert_eq!(table.next_deadline(), None);
     table.promote(after(start, 500), GRACE, |_| String::new());
-    assert_eq!(table.next_deadline(), Some(after(start, 600) + GRACE), "the noted remaining life counts");
+    assert_eq!(
+        table.next_deadline(),
+        Some(after(start, 600) + GRACE),
+        "the noted remaining life counts"
+    );
     table.promote(after(start, 600), GRACE, |_| String::new());
-    assert_eq!(table.next_deadline(), Some(after(start, 600) + GRACE), "and has one grace, whoever leads");
-    assert_eq!(table.renew(id(1), after(start, 600)), Renewal::Checkpointed { ttl: 600 });
+    assert_eq!(
+        table.next_deadline(),
+        Some(after(start, 600) + GRACE),
+        "and has one grace, whoever leads"
+    );
+    assert_eq!(
+        table.renew(id(1), after(start, 600)),
+        Renewal::Checkpointed { ttl: 600 }
+    );
     table.checkpoint(id(1), 0, after(start, 601));
-    assert_eq!(table.renew(id(1), after(start, 602)), Renewal::Renewed { ttl: 600 });
+    assert_eq!(
+        table.renew(id(1), after(start, 602)),
+        Renewal::Renewed { ttl: 600 }
+    );
     table.promote(after(start, 700), GRACE, |_| String::new());
-    assert_eq!(table.next_deadline(), Some(after(start, 1300) + GRACE), "the checkpoint is void");
+    assert_eq!(
+        table.next_deadline(),
+        Some(after(start, 1300) + GRACE),
+        "the checkpoint is void"
+    );
     table.checkpoint(id(1), 200, after(start, 700));
     table.promote(after(start, 1000), GRACE, |_| String::new());
-    assert_eq!(table.take_due(after(start, 1000)), Some(id(1)), "it expired while there was no leader");
+    assert_eq!(
+        table.take_due(after(start, 1000)),
+        Some(id(1)),
+        "it expired while there was no leader"
+    );
 }
 
 #[test]
@@ -112,12 +154,24 @@ fn k32_a_leader_that_is_unsure_again_and_again_keeps_no_lease_alive() {
         table.resume(now, GRACE, |_| String::new());
         table.renew(id(2), now);
     }
-    assert_eq!(table.next_deadline(), Some(after(now, 1)), "nine of ten seconds have passed while it led");
+    assert_eq!(
+        table.next_deadline(),
+        Some(after(now, 1)),
+        "nine of ten seconds have passed while it led"
+    );
     assert_eq!(table.take_due(after(now, 1)), Some(id(1)));
-    assert_eq!(table.take_due(after(now, 9)), None, "what was renewed, or granted meanwhile, has its full life");
+    assert_eq!(
+        table.take_due(after(now, 9)),
+        None,
+        "what was renewed, or granted meanwhile, has its full life"
+    );
     table.demote(after(now, 9));
     table.resume(after(now, 9), GRACE, |_| String::new());
-    assert_eq!(table.take_due(after(now, 9)), Some(id(1)), "its revocation may not have come into the log");
+    assert_eq!(
+        table.take_due(after(now, 9)),
+        Some(id(1)),
+        "its revocation may not have come into the log"
+    );
 }
 
 #[test]
@@ -141,14 +195,18 @@ fn a_checkpoint_that_a_leader_sent_before_it_was_unsure_shortens_nothing_that_is
     assert_eq!(table.take_checkpoints(after(start, 30), 10), [(id(1), 51)]);
     table.demote(after(start, 31));
     table.resume(after(start, 32), GRACE, |_| String::new());
-    assert_eq!(table.renew(id(1), after(start, 33)), Renewal::Checkpointed { ttl: 80 }, "it may still be applied");
+    assert_eq!(
+        table.renew(id(1), after(start, 33)),
+        Renewal::Checkpointed { ttl: 80 },
+        "it may still be applied"
+    );
     table.checkpoint(id(1), 51, after(start, 34));
     table.shorten(id(1), 51, after(start, 34));
     assert_eq!(table.next_deadline(), Some(after(start, 113)));
 }
 
-/// Returns the checkpoints of a lease of `ttl` seconds that no client renews: the time of each in seconds from the start,
-/// and the remaining life.
+/// Returns the checkpoints of a lease of `ttl` seconds that no client renews: the time of each in
+/// seconds from the start, and the remaining life.
 fn checkpoints_of(ttl: i64) -> Vec<(u64, i64)> {
     let start = Instant::now();
     let mut table = leading(start);
@@ -170,7 +228,10 @@ fn an_unattended_lease_is_checkpointed_a_few_times_and_a_healthy_one_never() {
     assert_eq!(checkpoints_of(2), [(0, 2)], "even the shortest once");
     let day = checkpoints_of(24 * 3600);
     assert!(day.len() <= 24 + 10, "{} checkpoints", day.len());
-    assert!(day.windows(2).all(|pair| pair[1].0 - pair[0].0 <= 3600), "{day:?}");
+    assert!(
+        day.windows(2).all(|pair| pair[1].0 - pair[0].0 <= 3600),
+        "{day:?}"
+    );
     assert_eq!(day[0].0, 3600);
 
     let start = Instant::now();
@@ -189,11 +250,22 @@ fn a_checkpoint_that_may_be_in_the_log_is_voided_before_more_is_promised() {
     let mut table = leading(start);
     table.grant(id(1), 80, start);
     assert_eq!(table.take_checkpoints(after(start, 30), 10), [(id(1), 51)]);
-    assert_eq!(table.renew(id(1), after(start, 31)), Renewal::Checkpointed { ttl: 80 }, "it is under way");
+    assert_eq!(
+        table.renew(id(1), after(start, 31)),
+        Renewal::Checkpointed { ttl: 80 },
+        "it is under way"
+    );
     table.checkpoint(id(1), 0, after(start, 32));
-    assert_eq!(table.renew(id(1), after(start, 32)), Renewal::Checkpointed { ttl: 80 }, "an older one was voided");
+    assert_eq!(
+        table.renew(id(1), after(start, 32)),
+        Renewal::Checkpointed { ttl: 80 },
+        "an older one was voided"
+    );
     table.checkpoint_settled([id(1)].into_iter());
-    assert_eq!(table.renew(id(1), after(start, 33)), Renewal::Renewed { ttl: 80 });
+    assert_eq!(
+        table.renew(id(1), after(start, 33)),
+        Renewal::Renewed { ttl: 80 }
+    );
 }
 
 #[test]
@@ -202,7 +274,11 @@ fn a_checkpoint_that_failed_is_due_again() {
     let mut table = leading(start);
     table.grant(id(1), 80, start);
     table.grant(id(2), 80, start);
-    assert_eq!(table.take_checkpoints(after(start, 30), 1), [(id(1), 51)], "no more than asked for");
+    assert_eq!(
+        table.take_checkpoints(after(start, 30), 1),
+        [(id(1), 51)],
+        "no more than asked for"
+    );
     table.checkpoint_again_at([id(1), id(3)].into_iter(), after(start, 33));
     assert_eq!(table.take_checkpoints(after(start, 32), 10), [(id(2), 49)]);
     assert_eq!(table.take_checkpoints(after(start, 33), 10), [(id(1), 48)]);
@@ -235,7 +311,10 @@ fn many_leases_do_not_all_end_at_once_after_an_election() {
     let due_at = |table: &mut LeaseTable, now| std::iter::from_fn(|| table.take_due(now)).count();
     assert_eq!(due_at(&mut table, after(start, 2)), 0);
     let first = due_at(&mut table, after(start, 3));
-    assert!((2200..=2300).contains(&first), "about 750 for each second that passed, not {first}");
+    assert!(
+        (2200..=2300).contains(&first),
+        "about 750 for each second that passed, not {first}"
+    );
     assert_eq!(first + due_at(&mut table, after(start, 4)), 3000);
 }
 
@@ -295,10 +374,18 @@ fn reconciling_follows_the_facts() {
     table.grant(id(2), 10, start);
     let gone = table.reconcile(&[(id(2), 10, 0), (id(3), 20, 0)], after(start, 5));
     assert_eq!(gone, vec![id(1)]);
-    assert_eq!(table.life(id(2), after(start, 5)).unwrap().remaining, 5, "known clocks go on");
+    assert_eq!(
+        table.life(id(2), after(start, 5)).unwrap().remaining,
+        5,
+        "known clocks go on"
+    );
     assert_eq!(table.life(id(3), after(start, 5)).unwrap().remaining, 20);
     table.reconcile(&[(id(2), 10, 0), (id(3), 60, 0)], after(start, 6));
-    assert_eq!(table.life(id(3), after(start, 6)).unwrap().remaining, 60, "the id was given to another one");
+    assert_eq!(
+        table.life(id(3), after(start, 6)).unwrap().remaining,
+        60,
+        "the id was given to another one"
+    );
 }
 
 #[test]
@@ -321,7 +408,11 @@ fn a_lease_that_somebody_shortens_ends_sooner_unless_it_is_renewed() {
     table.shorten(id(1), 2, after(start, 10));
     assert_eq!(table.next_deadline(), Some(after(start, 12)));
     table.shorten(id(1), 30, after(start, 10));
-    assert_eq!(table.next_deadline(), Some(after(start, 12)), "never longer");
+    assert_eq!(
+        table.next_deadline(),
+        Some(after(start, 12)),
+        "never longer"
+    );
     assert_eq!(
         table.renew(id(1), after(start, 11)),
         Renewal::Checkpointed { ttl: 60 },

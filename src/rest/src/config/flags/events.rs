@@ -1,8 +1,9 @@
-//! Event streams of the OpenFeature Remote Evaluation Protocol: clients evaluate their flags again after each event.
+//! Event streams of the OpenFeature Remote Evaluation Protocol: clients evaluate their flags again
+//! after each event.
 //!
-//! The value of a flag depends on the client's context. The URL of the stream does not have that context, so the stream
-//! only announces that something has changed. It starts at the revision of the evaluation that named it, so no change
-//! is lost between the two.
+//! The value of a flag depends on the client's context. The URL of the stream does not have that
+//! context, so the stream only announces that something has changed. It starts at the revision of
+//! the evaluation that named it, so no change is lost between the two.
 
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -55,14 +56,17 @@ impl EventStream {
     pub(crate) fn of(set: &ConfigSet, since: Cursor) -> Self {
         Self {
             kind: "sse",
-            endpoint: Endpoint { request_uri: format!("{}/ofrep/v1/events?cursor={since}", set.url()) },
+            endpoint: Endpoint {
+                request_uri: format!("{}/ofrep/v1/events?cursor={since}", set.url()),
+            },
         }
     }
 }
 
 /// Announces that flags may have changed (OpenFeature Remote Evaluation Protocol).
 ///
-/// The event is `message` with `{"type": "refetchEvaluation"}`. The answer of `evaluateFlags` has the URL of this stream.
+/// The event is `message` with `{"type": "refetchEvaluation"}`. The answer of `evaluateFlags` has
+/// the URL of this stream.
 #[utoipa::path(
     get,
     path = "/configs/{app}/{env}/ofrep/v1/events",
@@ -101,35 +105,68 @@ struct FlagStream {
 }
 
 impl FlagStream {
-    async fn open(rest: Rest, caller: Caller, selection: Selection, since: StreamStart) -> Result<Self, Problem> {
-        rest.handle.confirm_reads().await.map_err(Problem::of_read)?;
+    async fn open(
+        rest: Rest,
+        caller: Caller,
+        selection: Selection,
+        since: StreamStart,
+    ) -> Result<Self, Problem> {
+        rest.handle
+            .confirm_reads()
+            .await
+            .map_err(Problem::of_read)?;
         let since = since.check(rest.epoch(), rest.handle.revision());
-        let start = since.as_ref().map_or(Revision::ZERO, |cursor| cursor.revision);
+        let start = since
+            .as_ref()
+            .map_or(Revision::ZERO, |cursor| cursor.revision);
         let (read, is_compacted) = match Pointers::read(&rest, &caller, &selection, start).await {
-            Err(problem) if problem.kind() == Kind::RevisionCompacted => {
-                (Pointers::read(&rest, &caller, &selection, Revision::ZERO).await, true)
-            }
+            Err(problem) if problem.kind() == Kind::RevisionCompacted => (
+                Pointers::read(&rest, &caller, &selection, Revision::ZERO).await,
+                true,
+            ),
             read => (read, false),
         };
         let (revision, pointers) = read?;
         let changes = Changes::after(&rest, &caller, &selection, revision, pointers).await;
         let has_missed = is_compacted || since.is_err_and(|reset| reset.is_some());
         let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at());
-        let heartbeat = heartbeat.while_readable(&rest.handle, &caller, selection.range_of(selection.own));
-        Ok(Self { rest, caller, selection, changes, has_missed, heartbeat, is_over: false })
+        let heartbeat =
+            heartbeat.while_readable(&rest.handle, &caller, selection.range_of(selection.own));
+        Ok(Self {
+            rest,
+            caller,
+            selection,
+            changes,
+            has_missed,
+            heartbeat,
+            is_over: false,
+        })
     }
 
     fn refetch_event(&self) -> Frame {
         let (revision, _) = self.changes.seen();
-        Frame::event("message", &Advice { kind: "refetchEvaluation" }).resumable(&self.rest.cursor(revision))
+        Frame::event(
+            "message",
+            &Advice {
+                kind: "refetchEvaluation",
+            },
+        )
+        .resumable(&self.rest.cursor(revision))
     }
 
-    /// Continues from the present configuration, because the history is compacted. If the read fails, the stream ends
-    /// and the client connects again.
+    /// Continues from the present configuration, because the history is compacted. If the read
+    /// fails, the stream ends and the client connects again.
     async fn start_again(&mut self) {
         match Pointers::read(&self.rest, &self.caller, &self.selection, Revision::ZERO).await {
             Ok((revision, pointers)) => {
-                self.changes = Changes::after(&self.rest, &self.caller, &self.selection, revision, pointers).await;
+                self.changes = Changes::after(
+                    &self.rest,
+                    &self.caller,
+                    &self.selection,
+                    revision,
+                    pointers,
+                )
+                .await;
                 self.has_missed = true;
             }
             Err(_unreadable) => self.is_over = true,
@@ -146,7 +183,11 @@ impl Source for FlagStream {
             if std::mem::take(&mut self.has_missed) {
                 return Some(self.refetch_event());
             }
-            match self.changes.next_step(&self.rest, &mut self.heartbeat).await {
+            match self
+                .changes
+                .next_step(&self.rest, &mut self.heartbeat)
+                .await
+            {
                 NextStep::Announce(_) => return Some(self.refetch_event()),
                 NextStep::StartAgain => self.start_again().await,
                 NextStep::Send(frame) => return Some(frame),

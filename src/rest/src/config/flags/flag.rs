@@ -4,9 +4,9 @@
 //! {"state": "ENABLED" | "DISABLED", "variants": {name: value, …}, "defaultVariant": name, "targeting": rule}
 //! ```
 //!
-//! The value of a flag is the variant that its rule names (`targeting.rs`), or else the default variant. Without
-//! either, the caller's own default applies. `$evaluators`, flagd's rules for several flags, are not supported: an item
-//! is complete by itself.
+//! The value of a flag is the variant that its rule names (`targeting.rs`), or else the default
+//! variant. Without either, the caller's own default applies. `$evaluators`, flagd's rules for
+//! several flags, are not supported: an item is complete by itself.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -21,9 +21,11 @@ use crate::config::item::{is_json, plain};
 use crate::config::secret::is_sealed;
 
 /// Error text for an evaluated item that is not a flag.
-pub(crate) const EXPECTED: &str = "a flag is an object with `state`, `variants` and `defaultVariant`";
+pub(crate) const EXPECTED: &str =
+    "a flag is an object with `state`, `variants` and `defaultVariant`";
 
-/// Maximum length of an error text in characters. It can quote values of the flag or of the context.
+/// Maximum length of an error text in characters. It can quote values of the flag or of the
+/// context.
 const ERROR_CHARS_MAX: usize = 300;
 
 /// A stored flag.
@@ -60,7 +62,11 @@ pub(crate) struct Context {
 impl Context {
     /// A context with these attributes, at a time in seconds since 1970.
     pub(crate) const fn new(known: Map<String, Value>, at_s: u64) -> Self {
-        Self { known: Value::Object(known), at_s, work: Cell::new(0) }
+        Self {
+            known: Value::Object(known),
+            at_s,
+            work: Cell::new(0),
+        }
     }
 
     /// The context for the rule of one flag.
@@ -76,15 +82,16 @@ impl Context {
 pub(crate) struct Evaluated {
     /// The flag.
     pub(crate) key: String,
-    /// Its value. Absent for a flag that is disabled or has no default: then the caller's own default applies.
+    /// Its value. Absent for a flag that is disabled or has no default: then the caller's own
+    /// default applies.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<serde_json::Value>)]
     pub(crate) value: Option<Value>,
     /// The variant that has this value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) variant: Option<String>,
-    /// `TARGETING_MATCH`: the rule chose the variant; `DEFAULT`: the rule chose none; `STATIC`: the flag has no rule;
-    /// `DISABLED`.
+    /// `TARGETING_MATCH`: the rule chose the variant; `DEFAULT`: the rule chose none; `STATIC`: the
+    /// flag has no rule; `DISABLED`.
     pub(crate) reason: &'static str,
     /// Metadata of the flag.
     #[serde(skip_serializing_if = "Map::is_empty")]
@@ -111,18 +118,38 @@ pub(crate) fn is_flag(item: &Item) -> bool {
 }
 
 /// Evaluates the flag that is stored in `item`.
-pub(crate) fn evaluate(key: &str, item: &Item, context: &mut Context) -> Result<Evaluated, NotEvaluated> {
+pub(crate) fn evaluate(
+    key: &str,
+    item: &Item,
+    context: &mut Context,
+) -> Result<Evaluated, NotEvaluated> {
     let fail = |error_code, details: String| NotEvaluated {
         key: key.to_owned(),
         error_code,
         error_details: details.chars().take(ERROR_CHARS_MAX).collect(),
     };
-    let flag: Flag = serde_json::from_value(plain(item))
-        .map_err(|error| fail("PARSE_ERROR", format!("{EXPECTED}; this one is not: {error}")))?;
-    let Flag { state, mut variants, default_variant, targeting, metadata } = flag;
+    let flag: Flag = serde_json::from_value(plain(item)).map_err(|error| {
+        fail(
+            "PARSE_ERROR",
+            format!("{EXPECTED}; this one is not: {error}"),
+        )
+    })?;
+    let Flag {
+        state,
+        mut variants,
+        default_variant,
+        targeting,
+        metadata,
+    } = flag;
     let key = key.to_owned();
     if state == State::Disabled {
-        return Ok(Evaluated { key, value: None, variant: None, reason: "DISABLED", metadata });
+        return Ok(Evaluated {
+            key,
+            value: None,
+            variant: None,
+            reason: "DISABLED",
+            metadata,
+        });
     }
     let has_rule = !targeting.is_null() && targeting != json!({});
     let decided = if has_rule {
@@ -139,10 +166,22 @@ pub(crate) fn evaluate(key: &str, item: &Item, context: &mut Context) -> Result<
         other => (Some(other.to_string()), "TARGETING_MATCH"),
     };
     let Some(variant) = variant else {
-        return Ok(Evaluated { key, value: None, variant: None, reason, metadata });
+        return Ok(Evaluated {
+            key,
+            value: None,
+            variant: None,
+            reason,
+            metadata,
+        });
     };
     match variants.remove(&variant) {
-        Some(value) => Ok(Evaluated { key, value: Some(value), variant: Some(variant), reason, metadata }),
+        Some(value) => Ok(Evaluated {
+            key,
+            value: Some(value),
+            variant: Some(variant),
+            reason,
+            metadata,
+        }),
         None => Err(fail("GENERAL", format!("there is no variant {variant:?}"))),
     }
 }
@@ -152,15 +191,25 @@ mod tests {
     use super::*;
 
     fn item(flag: &Value) -> Item {
-        Item { value: flag.to_string().into(), content_type: Some("application/json".to_owned()) }
+        Item {
+            value: flag.to_string().into(),
+            content_type: Some("application/json".to_owned()),
+        }
     }
 
-    /// Value and reason, or the error's code, of a flag with variants `on` and `off`, and `change` in it, for a client in zone a.
+    /// Value and reason, or the error's code, of a flag with variants `on` and `off`, and `change`
+    /// in it, for a client in zone a.
     fn value_and_reason(change: Value) -> Result<(Value, &'static str), &'static str> {
         let mut flag = json!({"state": "ENABLED", "variants": {"on": 1, "off": 0, "true": 2}, "defaultVariant": "off"});
-        flag.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
-        let mut context = Context::new(Map::from_iter([("zone".to_owned(), json!("a"))]), 1_800_000_000);
-        let evaluated = evaluate("f", &item(&flag), &mut context).map_err(|error| error.error_code)?;
+        flag.as_object_mut()
+            .unwrap()
+            .extend(change.as_object().unwrap().clone());
+        let mut context = Context::new(
+            Map::from_iter([("zone".to_owned(), json!("a"))]),
+            1_800_000_000,
+        );
+        let evaluated =
+            evaluate("f", &item(&flag), &mut context).map_err(|error| error.error_code)?;
         Ok((evaluated.value.into(), evaluated.reason))
     }
 
@@ -170,19 +219,37 @@ mod tests {
         for (change, expected) in [
             (json!({}), Ok((json!(0), "STATIC"))),
             (json!({"targeting": {}}), Ok((json!(0), "STATIC"))),
-            (json!({"targeting": {"if": [in_zone("a"), "on"]}}), Ok((json!(1), "TARGETING_MATCH"))),
-            (json!({"targeting": {"if": [in_zone("b"), "on"]}}), Ok((json!(0), "DEFAULT"))),
-            (json!({"targeting": in_zone("a")}), Ok((json!(2), "TARGETING_MATCH"))),
+            (
+                json!({"targeting": {"if": [in_zone("a"), "on"]}}),
+                Ok((json!(1), "TARGETING_MATCH")),
+            ),
+            (
+                json!({"targeting": {"if": [in_zone("b"), "on"]}}),
+                Ok((json!(0), "DEFAULT")),
+            ),
+            (
+                json!({"targeting": in_zone("a")}),
+                Ok((json!(2), "TARGETING_MATCH")),
+            ),
             (json!({"targeting": in_zone("b")}), Err("GENERAL")),
             (
                 json!({"targeting": {"if": [{"==": [{"var": "$flagd.flagKey"}, "f"]}, "on"]}}),
                 Ok((json!(1), "TARGETING_MATCH")),
             ),
-            (json!({"targeting": {"if": [{"<": [{"var": "$flagd.timestamp"}, 1]}, "on"]}}), Ok((json!(0), "DEFAULT"))),
+            (
+                json!({"targeting": {"if": [{"<": [{"var": "$flagd.timestamp"}, 1]}, "on"]}}),
+                Ok((json!(0), "DEFAULT")),
+            ),
             (json!({"targeting": {"none": []}}), Err("PARSE_ERROR")),
-            (json!({"defaultVariant": null}), Ok((json!(null), "DEFAULT"))),
+            (
+                json!({"defaultVariant": null}),
+                Ok((json!(null), "DEFAULT")),
+            ),
             (json!({"defaultVariant": "none"}), Err("GENERAL")),
-            (json!({"state": "DISABLED", "targeting": {"none": []}}), Ok((json!(null), "DISABLED"))),
+            (
+                json!({"state": "DISABLED", "targeting": {"none": []}}),
+                Ok((json!(null), "DISABLED")),
+            ),
             (json!({"state": "enabled"}), Err("PARSE_ERROR")),
         ] {
             assert_eq!(value_and_reason(change.clone()), expected, "{change}");
@@ -192,7 +259,11 @@ mod tests {
     #[test]
     fn an_error_quotes_little_of_a_long_value() {
         let long = "x".repeat(60_000);
-        for rule in [json!({"fractional": ["key", ["a", {"var": "x"}]]}), json!({"var": "x"}), json!({&long: []})] {
+        for rule in [
+            json!({"fractional": ["key", ["a", {"var": "x"}]]}),
+            json!({"var": "x"}),
+            json!({&long: []}),
+        ] {
             let flag = json!({"state": "ENABLED", "variants": {"a": 1}, "targeting": rule});
             let mut context = Context::new(Map::from_iter([("x".to_owned(), json!(long))]), 0);
             let error = evaluate("f", &item(&flag), &mut context).unwrap_err();
@@ -204,7 +275,10 @@ mod tests {
     fn a_flag_is_json_with_variants() {
         let flag = json!({"variants": {}});
         assert!(is_flag(&item(&flag)) && !is_flag(&item(&json!({"pool": 7}))));
-        let text = Item { content_type: Some("text/plain".to_owned()), ..item(&flag) };
+        let text = Item {
+            content_type: Some("text/plain".to_owned()),
+            ..item(&flag)
+        };
         assert!(!is_flag(&text));
     }
 }

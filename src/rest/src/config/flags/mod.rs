@@ -1,4 +1,5 @@
-//! Feature flags: items in the format of flagd, the rules that choose a variant, and the protocol of clients.
+//! Feature flags: items in the format of flagd, the rules that choose a variant, and the protocol
+//! of clients.
 
 pub(crate) mod events;
 pub(crate) mod flag;

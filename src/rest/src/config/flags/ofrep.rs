@@ -1,8 +1,9 @@
-//! The OpenFeature Remote Evaluation Protocol: every OpenFeature SDK with a provider for it reads flags here.
+//! The OpenFeature Remote Evaluation Protocol: every OpenFeature SDK with a provider for it reads
+//! flags here.
 //!
-//! The base URL names the set: `…/v1/configs/{app}/{env}`. Flags are items of the client's configuration. Its
-//! `targetingKey` is the client name in rollouts. See `flag.rs` for the format of flags, and `events.rs` for the stream
-//! of changes.
+//! The base URL names the set: `…/v1/configs/{app}/{env}`. Flags are items of the client's
+//! configuration. Its `targetingKey` is the client name in rollouts. See `flag.rs` for the format
+//! of flags, and `events.rs` for the stream of changes.
 
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH};
@@ -68,8 +69,13 @@ impl EvaluationRequest {
     /// The client of the context, as rollouts see it.
     fn client(&self) -> Option<Client> {
         let name = self.context.get("targetingKey")?.as_str()?.to_owned();
-        let texts = self.context.iter().filter(|(name, _)| *name != "targetingKey");
-        let labels = texts.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect();
+        let texts = self
+            .context
+            .iter()
+            .filter(|(name, _)| *name != "targetingKey");
+        let labels = texts
+            .filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())))
+            .collect();
         Some(Client { name, labels })
     }
 }
@@ -81,9 +87,15 @@ async fn configuration(
     set: ConfigSet,
     request: &EvaluationRequest,
 ) -> Result<(Revision, Effective), Problem> {
-    let selection = Selection { client: request.client(), ..Selection::of(set, &mut Query::default())? };
+    let selection = Selection {
+        client: request.client(),
+        ..Selection::of(set, &mut Query::default())?
+    };
     let (revision, pointers) = Pointers::read(rest, caller, &selection, Revision::ZERO).await?;
-    Ok((revision, Effective::read(rest, caller, &selection, pointers.versions(&selection)).await?))
+    Ok((
+        revision,
+        Effective::read(rest, caller, &selection, pointers.versions(&selection)).await?,
+    ))
 }
 
 /// Evaluates a flag (OpenFeature Remote Evaluation Protocol).
@@ -124,15 +136,26 @@ pub(crate) async fn evaluate_one(
     };
     let answer = || {
         if !plain(item).is_object() {
-            let wrong = NotEvaluated { key, error_code: "PARSE_ERROR", error_details: EXPECTED.to_owned() };
+            let wrong = NotEvaluated {
+                key,
+                error_code: "PARSE_ERROR",
+                error_details: EXPECTED.to_owned(),
+            };
             return (StatusCode::UNPROCESSABLE_ENTITY, json_response(&wrong)).into_response();
         }
-        match evaluate(&key, item, &mut Context::new(request.context, rest.handle.wall_clock_ms() / 1000)) {
+        match evaluate(
+            &key,
+            item,
+            &mut Context::new(request.context, rest.handle.wall_clock_ms() / 1000),
+        ) {
             Ok(evaluated) => json_response(&evaluated),
             Err(error) => (StatusCode::BAD_REQUEST, json_response(&error)).into_response(),
         }
     };
-    Ok(rest.rendering.run(&namespace, item.value.len(), answer).await)
+    Ok(rest
+        .rendering
+        .run(&namespace, item.value.len(), answer)
+        .await)
 }
 
 /// Evaluates all flags (OpenFeature Remote Evaluation Protocol).
@@ -162,24 +185,45 @@ pub(crate) async fn evaluate_all(
     effective.check_memory()?;
     let answer = || {
         let mut context = Context::new(request.context, rest.handle.wall_clock_ms() / 1000);
-        let flags = effective.items().into_iter().filter(|(_, (_, item))| is_flag(item));
+        let flags = effective
+            .items()
+            .into_iter()
+            .filter(|(_, (_, item))| is_flag(item));
         let flags = flags.map(|(key, (_, item))| match evaluate(key, item, &mut context) {
             Ok(evaluated) => EvaluatedFlag::Evaluated(evaluated),
             Err(error) => EvaluatedFlag::NotEvaluated(error),
         });
         let flags: Vec<EvaluatedFlag> = flags.collect();
-        // The ETag covers the values, not the release: two releases with the same values are equal to the client.
+        // The ETag covers the values, not the release: two releases with the same values are equal
+        // to the client.
         let tag = tag_of(serde_json::to_vec(&flags).expect("flags are JSON"));
-        let known = headers.get(IF_NONE_MATCH).and_then(|value| value.to_str().ok());
+        let known = headers
+            .get(IF_NONE_MATCH)
+            .and_then(|value| value.to_str().ok());
         if known.is_some_and(|known| known.split(',').any(|known| known.trim() == tag)) {
             return (tag, StatusCode::NOT_MODIFIED.into_response());
         }
-        let since = Cursor { epoch: rest.epoch(), revision };
-        (tag, json_response(&BulkEvaluation { flags, event_streams: [EventStream::of(&set, since)] }))
+        let since = Cursor {
+            epoch: rest.epoch(),
+            revision,
+        };
+        (
+            tag,
+            json_response(&BulkEvaluation {
+                flags,
+                event_streams: [EventStream::of(&set, since)],
+            }),
+        )
     };
-    let (tag, mut response) = rest.rendering.run(&set.namespace, effective.size(), answer).await;
+    let (tag, mut response) = rest
+        .rendering
+        .run(&set.namespace, effective.size(), answer)
+        .await;
     let headers = response.headers_mut();
-    headers.insert(ETAG, HeaderValue::try_from(tag).expect("hexadecimal digits are a header value"));
+    headers.insert(
+        ETAG,
+        HeaderValue::try_from(tag).expect("hexadecimal digits are a header value"),
+    );
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     Ok(response)
 }

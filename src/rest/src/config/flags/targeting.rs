@@ -1,8 +1,9 @@
 //! Evaluates flagd's targeting rules: the operators of JsonLogic that flagd documents, and its own.
 //!
-//! - As in flagd, an unexpected context is no error: a missing value is null, and a comparison of incomparable values
-//!   is false. Mistakes in the rule itself are errors.
-//! - A rule can read the same large value many times. So the work of all rules of a request is counted and limited.
+//! - As in flagd, an unexpected context is no error: a missing value is null, and a comparison of
+//!   incomparable values is false. Mistakes in the rule itself are errors.
+//! - A rule can read the same large value many times. So the work of all rules of a request is
+//!   counted and limited.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -17,7 +18,8 @@ use crate::config::flags::fractional;
 /// Longest text that a rule may join, in bytes.
 const TEXT_BYTES_MAX: usize = 64 * 1024;
 
-/// Maximum work of all rules of a request, in values, bytes of text and bytes of copies: a few milliseconds.
+/// Maximum work of all rules of a request, in values, bytes of text and bytes of copies: a few
+/// milliseconds.
 const WORK_MAX: usize = 4 * 1024 * 1024;
 
 /// Bytes that a number counts. Some operators convert it to text.
@@ -71,7 +73,8 @@ impl<'v, 'e> Scope<'v, 'e> {
     }
 }
 
-/// The bytes of all texts and numbers in a value, plus `of_value` for each value, plus `of_object` for each object.
+/// The bytes of all texts and numbers in a value, plus `of_value` for each value, plus `of_object`
+/// for each object.
 fn size(value: &Value, of_value: usize, of_object: usize) -> usize {
     let of_part = |part| size(part, of_value, of_object);
     let content = match value {
@@ -80,34 +83,49 @@ fn size(value: &Value, of_value: usize, of_object: usize) -> usize {
         Value::String(text) => text.len(),
         Value::Array(values) => values.iter().map(of_part).sum(),
         Value::Object(members) => {
-            of_object + members.iter().map(|(key, part)| key.len() + of_part(part)).sum::<usize>()
+            of_object
+                + members
+                    .iter()
+                    .map(|(key, part)| key.len() + of_part(part))
+                    .sum::<usize>()
         }
     };
     of_value + content
 }
 
-/// Evaluates `rule` in `scope`: the name of a variant, true or false, or null if the rule chooses nothing.
+/// Evaluates `rule` in `scope`: the name of a variant, true or false, or null if the rule chooses
+/// nothing.
 pub(crate) fn apply_rule<'v>(rule: &'v Value, scope: Scope<'v, '_>) -> RuleValue<'v> {
     let operation = match rule {
         Value::Object(operation) => operation,
         Value::Array(parts) if parts.iter().any(|part| part.is_array() || part.is_object()) => {
-            let parts = parts.iter().map(|part| scope.copy(apply_rule(part, scope)?));
+            let parts = parts
+                .iter()
+                .map(|part| scope.copy(apply_rule(part, scope)?));
             return parts.collect::<Result<_, _>>().map(Cow::Owned);
         }
         value => return Ok(Cow::Borrowed(value)),
     };
-    let Some((operator, operands)) = operation.iter().next().filter(|_| operation.len() == 1) else {
+    let Some((operator, operands)) = operation.iter().next().filter(|_| operation.len() == 1)
+    else {
         return Err("an operation is an object with one member, its operator".to_owned());
     };
-    let operands = operands.as_array().map_or(std::slice::from_ref(operands), Vec::as_slice);
+    let operands = operands
+        .as_array()
+        .map_or(std::slice::from_ref(operands), Vec::as_slice);
     match operator.as_str() {
         "if" | "?:" => choose(operands, scope),
         "and" => first(operands, scope, |value| !is_true(value)),
         "or" => first(operands, scope, is_true),
         "fractional" => fractional::choose(operands, scope),
         operator => {
-            let values = operands.iter().map(|operand| apply_rule(operand, scope)).collect::<Result<Vec<_>, _>>()?;
-            values.iter().try_for_each(|value| scope.count_work(value))?;
+            let values = operands
+                .iter()
+                .map(|operand| apply_rule(operand, scope))
+                .collect::<Result<Vec<_>, _>>()?;
+            values
+                .iter()
+                .try_for_each(|value| scope.count_work(value))?;
             match operator {
                 "var" => Ok(look_up(values, scope.context)),
                 operator => compute(operator, &values).map(Cow::Owned),
@@ -116,11 +134,14 @@ pub(crate) fn apply_rule<'v>(rule: &'v Value, scope: Scope<'v, '_>) -> RuleValue
     }
 }
 
-/// The operand behind the first true condition. If none is true: the last operand without a condition, or null.
+/// The operand behind the first true condition. If none is true: the last operand without a
+/// condition, or null.
 fn choose<'v>(operands: &'v [Value], scope: Scope<'v, '_>) -> RuleValue<'v> {
     for pair in operands.chunks(2) {
         match pair {
-            [condition, then] if is_true(&*apply_rule(condition, scope)?) => return apply_rule(then, scope),
+            [condition, then] if is_true(&*apply_rule(condition, scope)?) => {
+                return apply_rule(then, scope);
+            }
             [otherwise] => return apply_rule(otherwise, scope),
             _ => {}
         }
@@ -129,7 +150,11 @@ fn choose<'v>(operands: &'v [Value], scope: Scope<'v, '_>) -> RuleValue<'v> {
 }
 
 /// The first operand for which `is_wanted` is true, or else the last.
-fn first<'v>(operands: &'v [Value], scope: Scope<'v, '_>, is_wanted: fn(&Value) -> bool) -> RuleValue<'v> {
+fn first<'v>(
+    operands: &'v [Value],
+    scope: Scope<'v, '_>,
+    is_wanted: fn(&Value) -> bool,
+) -> RuleValue<'v> {
     let mut value = Cow::Owned(Value::Null);
     for operand in operands {
         value = apply_rule(operand, scope)?;
@@ -140,7 +165,8 @@ fn first<'v>(operands: &'v [Value], scope: Scope<'v, '_>, is_wanted: fn(&Value) 
     Ok(value)
 }
 
-/// The value at a path of the context, such as `user.name`. Without a value there, the second operand.
+/// The value at a path of the context, such as `user.name`. Without a value there, the second
+/// operand.
 fn look_up<'v>(mut operands: Vec<Cow<'v, Value>>, context: &'v Value) -> Cow<'v, Value> {
     let path = operands.first().map(|path| text(path)).unwrap_or_default();
     let mut parts = path.split('.').filter(|part| !part.is_empty());
@@ -158,7 +184,10 @@ fn look_up<'v>(mut operands: Vec<Cow<'v, Value>>, context: &'v Value) -> Cow<'v,
 fn compute(operator: &str, values: &[Cow<'_, Value>]) -> Result<Value, String> {
     let value = |at: usize| values.get(at).map_or(&Value::Null, Cow::as_ref);
     let in_order = |is_ordered: fn(Ordering) -> bool| {
-        values.len() > 1 && values.windows(2).all(|pair| order(&pair[0], &pair[1]).is_some_and(is_ordered))
+        values.len() > 1
+            && values
+                .windows(2)
+                .all(|pair| order(&pair[0], &pair[1]).is_some_and(is_ordered))
     };
     Ok(match operator {
         "!" => (!is_true(value(0))).into(),
@@ -173,13 +202,21 @@ fn compute(operator: &str, values: &[Cow<'_, Value>]) -> Result<Value, String> {
         ">=" => in_order(Ordering::is_ge).into(),
         "in" => contains(value(1), value(0)).into(),
         "starts_with" | "ends_with" => match (value(0), value(1), operator) {
-            (Value::String(text), Value::String(part), "starts_with") => text.starts_with(part.as_str()).into(),
+            (Value::String(text), Value::String(part), "starts_with") => {
+                text.starts_with(part.as_str()).into()
+            }
             (Value::String(text), Value::String(part), _) => text.ends_with(part.as_str()).into(),
             _ => Value::Null,
         },
         "cat" => join(values)?,
-        "sem_ver" => compare_versions(value(0), value(1), value(2)).map_or(Value::Null, Value::from),
-        _ => return Err(format!("{operator:?} is not an operator of targeting rules")),
+        "sem_ver" => {
+            compare_versions(value(0), value(1), value(2)).map_or(Value::Null, Value::from)
+        }
+        _ => {
+            return Err(format!(
+                "{operator:?} is not an operator of targeting rules"
+            ));
+        }
     })
 }
 
@@ -205,7 +242,11 @@ fn is_same(one: &Value, other: &Value) -> bool {
 
 /// Loose equality: strictly equal, or equal as numbers.
 fn is_equal(one: &Value, other: &Value) -> bool {
-    let as_numbers = || number(one).zip(number(other)).is_some_and(|(one, other)| one == other);
+    let as_numbers = || {
+        number(one)
+            .zip(number(other))
+            .is_some_and(|(one, other)| one == other)
+    };
     is_same(one, other) || (!one.is_null() && !other.is_null() && as_numbers())
 }
 
@@ -242,7 +283,9 @@ fn join(values: &[Cow<'_, Value>]) -> Result<Value, String> {
     for value in values {
         joined.push_str(&text(value));
         if joined.len() > TEXT_BYTES_MAX {
-            return Err(format!("\"cat\" makes a text of more than {TEXT_BYTES_MAX} bytes"));
+            return Err(format!(
+                "\"cat\" makes a text of more than {TEXT_BYTES_MAX} bytes"
+            ));
         }
     }
     Ok(joined.into())
@@ -258,7 +301,8 @@ fn text(value: &Value) -> Cow<'_, str> {
 
 /// `None` if one of them is not a version, or the operator is unknown.
 fn compare_versions(one: &Value, comparison: &Value, other: &Value) -> Option<bool> {
-    let (one, other) = (version(one)?, version(other)?);
+    let one = version(one)?;
+    let other = version(other)?;
     let order = one.cmp_precedence(&other);
     Some(match comparison.as_str()? {
         "=" => order.is_eq(),

@@ -13,12 +13,13 @@ use crate::config::shared::SharedValues;
 /// Maximum size of the cached releases in bytes.
 const CACHED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Recently read releases. An entry also has the revision that made the release, because a restored store may have
-/// another release under the same key.
+/// Recently read releases. An entry also has the revision that made the release, because a restored
+/// store may have another release under the same key.
 #[derive(Debug, Default)]
 pub(crate) struct Releases {
     inner: Mutex<Cached>,
-    /// The releases that streams and requests hold, by tenant, key and revision. The cache may have dropped them.
+    /// The releases that streams and requests hold, by tenant, key and revision. The cache may have
+    /// dropped them.
     pub(crate) held: SharedValues<(String, Bytes, Revision), Arc<Content>>,
 }
 
@@ -37,7 +38,10 @@ impl Releases {
 
     pub(crate) fn keep(&self, key: Bytes, made_at: Revision, size: usize, release: Arc<Content>) {
         let mut cached = self.inner.lock();
-        if cached.known.insert(key.clone(), (made_at, release)).is_some()
+        if cached
+            .known
+            .insert(key.clone(), (made_at, release))
+            .is_some()
             && let Some(at) = cached.order.iter().rposition(|(known, _)| *known == key)
             && let Some((_, replaced)) = cached.order.remove(at)
         {
@@ -62,7 +66,12 @@ mod tests {
     fn a_replaced_release_counts_with_its_new_size() {
         let releases = Releases::default();
         for size in [1, 1000] {
-            releases.keep(Bytes::from_static(b"a"), Revision::new(1), size, Arc::default());
+            releases.keep(
+                Bytes::from_static(b"a"),
+                Revision::new(1),
+                size,
+                Arc::default(),
+            );
         }
         let cached = releases.inner.lock();
         assert_eq!((cached.bytes, cached.order.len()), (1000, 1));

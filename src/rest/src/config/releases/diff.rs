@@ -18,7 +18,8 @@ pub(crate) enum PatchOperation {
         /// Its key, as a JSON Pointer.
         #[schema(examples("/pool.size"))]
         path: String,
-        /// Its value: JSON as what it is, text as a string, other bytes in base64; `null` for a secret.
+        /// Its value: JSON as what it is, text as a string, other bytes in base64; `null` for a
+        /// secret.
         value: Value,
     },
     /// Changes the value or the media type of an item.
@@ -43,12 +44,29 @@ pub(crate) enum PatchOperation {
 pub(crate) fn diff(before: &Items, after: &Items) -> JsonPatch {
     let shown = |item| document(item).value.unwrap_or_default();
     let gone = before.iter().filter(|(key, _)| !after.contains_key(*key));
-    let mut patch: Vec<(&String, PatchOperation)> =
-        gone.map(|(key, item)| (key, PatchOperation::Remove { path: pointer(key), old: shown(item) })).collect();
-    for (key, item) in after.iter().filter(|(key, item)| before.get(*key) != Some(*item)) {
-        let (path, value) = (pointer(key), shown(item));
+    let mut patch: Vec<(&String, PatchOperation)> = gone
+        .map(|(key, item)| {
+            (
+                key,
+                PatchOperation::Remove {
+                    path: pointer(key),
+                    old: shown(item),
+                },
+            )
+        })
+        .collect();
+    for (key, item) in after
+        .iter()
+        .filter(|(key, item)| before.get(*key) != Some(*item))
+    {
+        let path = pointer(key);
+        let value = shown(item);
         let operation = match before.get(key) {
-            Some(old) => PatchOperation::Replace { path, old: shown(old), value },
+            Some(old) => PatchOperation::Replace {
+                path,
+                old: shown(old),
+                value,
+            },
             None => PatchOperation::Add { path, value },
         };
         patch.push((key, operation));
@@ -59,8 +77,14 @@ pub(crate) fn diff(before: &Items, after: &Items) -> JsonPatch {
 
 /// Number of operations in that patch.
 pub(crate) fn count(before: &Items, after: &Items) -> usize {
-    let gone = before.keys().filter(|key| !after.contains_key(*key)).count();
-    gone + after.iter().filter(|(key, item)| before.get(*key) != Some(*item)).count()
+    let gone = before
+        .keys()
+        .filter(|key| !after.contains_key(*key))
+        .count();
+    gone + after
+        .iter()
+        .filter(|(key, item)| before.get(*key) != Some(*item))
+        .count()
 }
 
 fn pointer(key: &str) -> String {
@@ -75,8 +99,14 @@ mod tests {
     use super::*;
 
     fn items(items: &[(&str, &str)]) -> Items {
-        let item = |value: &str| Item { value: value.to_owned().into(), content_type: Some("text/plain".to_owned()) };
-        items.iter().map(|(key, value)| ((*key).to_owned(), item(value))).collect()
+        let item = |value: &str| Item {
+            value: value.to_owned().into(),
+            content_type: Some("text/plain".to_owned()),
+        };
+        items
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), item(value)))
+            .collect()
     }
 
     #[test]
@@ -88,10 +118,17 @@ mod tests {
             {"op": "remove", "path": "/d", "old": "1"},
             {"op": "add", "path": "/e", "value": null},
         ]);
-        assert_eq!(serde_json::to_value(diff(&before, &after)).unwrap(), expected);
+        assert_eq!(
+            serde_json::to_value(diff(&before, &after)).unwrap(),
+            expected
+        );
         assert!(diff(&before, &before).is_empty());
         assert_eq!((count(&before, &after), count(&before, &before)), (3, 0));
         after.get_mut("a").unwrap().content_type = None;
-        assert_eq!(diff(&items(&[("a", "1")]), &after).len(), 3, "another media type is another item");
+        assert_eq!(
+            diff(&items(&[("a", "1")]), &after).len(),
+            3,
+            "another media type is another item"
+        );
     }
 }

@@ -86,14 +86,43 @@ pub(crate) async fn list(
         Some(place) => RangeRequest::new(after(&folder, &place.after)).at(place.revision),
         None => RangeRequest::new(set.folder("labels/")),
     };
-    let read = rest.handle.first_of_range(&caller, read.with_limit(page.limit)).await;
+    let read = rest
+        .handle
+        .first_of_range(&caller, read.with_limit(page.limit))
+        .await;
     let read = read.map_err(|error| page.problem(error))?;
-    let revision = page.from.as_ref().map_or(read.revision, |place| place.revision);
-    let last = read.kvs.last().filter(|_| read.more).map(|kv| kv.key.clone());
-    let next_page_token = last.map(|after| PageToken { revision, prefix: folder, after }.encode());
+    let revision = page
+        .from
+        .as_ref()
+        .map_or(read.revision, |place| place.revision);
+    let last = read
+        .kvs
+        .last()
+        .filter(|_| read.more)
+        .map(|kv| kv.key.clone());
+    let next_page_token = last.map(|after| {
+        PageToken {
+            revision,
+            prefix: folder,
+            after,
+        }
+        .encode()
+    });
     let labels = named(&set, "labels/", read.kvs)?;
-    let items = labels.iter().filter_map(|(name, kv)| LabelDocument::of(&set, name, kv)).collect();
-    Ok(reply(StatusCode::OK, revision, [], &Listing { items, next_page_token, revision: revision.get() }))
+    let items = labels
+        .iter()
+        .filter_map(|(name, kv)| LabelDocument::of(&set, name, kv))
+        .collect();
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [],
+        &Listing {
+            items,
+            next_page_token,
+            revision: revision.get(),
+        },
+    ))
 }
 
 /// Shows a label.
@@ -119,12 +148,14 @@ pub(crate) async fn show(
 ) -> Result<Response, Problem> {
     query.finish()?;
     let (revision, found) = read(&rest, &caller, &set, &label).await?;
-    let found = found.ok_or_else(|| Problem::new(Kind::ConfigNotFound, format!("there is no label {label}")))?;
+    let found = found
+        .ok_or_else(|| Problem::new(Kind::ConfigNotFound, format!("there is no label {label}")))?;
     let etag = (ETAG, format!("\"{}\"", found.mod_revision));
     Ok(reply(StatusCode::OK, revision, [etag], &found))
 }
 
-/// Moves a label to a release: all clients that follow it see that release in one step. Repeating it is safe.
+/// Moves a label to a release: all clients that follow it see that release in one step. Repeating
+/// it is safe.
 ///
 /// The draft stays as it is. To go back to an older release, publish it with `rollback_to`.
 #[utoipa::path(
@@ -159,12 +190,25 @@ pub(crate) async fn put(
     query.finish()?;
     let expect = expectation(&headers)?;
     let version = Some(request.version);
-    let is_new = move_label(&rest, &caller, &set, label.clone(), version, expect).await?.0;
+    let is_new = move_label(&rest, &caller, &set, label.clone(), version, expect)
+        .await?
+        .0;
     let (revision, found) = read(&rest, &caller, &set, &label).await?;
     // Another client may have moved the label since. The answer shows the present state.
-    let found = found.ok_or_else(|| Problem::new(Kind::ConfigNotFound, format!("label {label} is gone again")))?;
-    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-    Ok(reply(status, revision, [(ETAG, format!("\"{}\"", found.mod_revision))], &found))
+    let found = found.ok_or_else(|| {
+        Problem::new(Kind::ConfigNotFound, format!("label {label} is gone again"))
+    })?;
+    let status = if is_new {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
+    };
+    Ok(reply(
+        status,
+        revision,
+        [(ETAG, format!("\"{}\"", found.mod_revision))],
+        &found,
+    ))
 }
 
 /// Deletes a label. Clients that follow it keep their configuration. Repeating it is safe.
@@ -205,7 +249,10 @@ pub(crate) async fn version_of(
     set: &ConfigSet,
     label: &str,
 ) -> Result<Option<u64>, Problem> {
-    Ok(read(rest, caller, set, label).await?.1.map(|label| label.version))
+    Ok(read(rest, caller, set, label)
+        .await?
+        .1
+        .map(|label| label.version))
 }
 
 async fn read(
@@ -215,8 +262,17 @@ async fn read(
     label: &str,
 ) -> Result<(Revision, Option<LabelDocument>), Problem> {
     let request = RangeRequest::new(KeyRange::Single(set.key(&format!("labels/{label}"))));
-    let read = rest.handle.range(caller, request).await.map_err(Problem::of_read)?;
-    Ok((read.revision, read.kvs.first().and_then(|kv| LabelDocument::of(set, label, kv))))
+    let read = rest
+        .handle
+        .range(caller, request)
+        .await
+        .map_err(Problem::of_read)?;
+    Ok((
+        read.revision,
+        read.kvs
+            .first()
+            .and_then(|kv| LabelDocument::of(set, label, kv)),
+    ))
 }
 
 fn expectation(headers: &HeaderMap) -> Result<Option<Expect>, Problem> {
@@ -236,8 +292,17 @@ async fn move_label(
     version: Option<u64>,
     expect: Option<Expect>,
 ) -> Result<(bool, Revision), Problem> {
-    let command = MoveLabel { set: set.prefix(), label: label.into(), version, expect };
-    let (revision, outcome) = rest.handle.run(caller.identity(), command).await.map_err(Problem::of_write)?;
+    let command = MoveLabel {
+        set: set.prefix(),
+        label: label.into(),
+        version,
+        expect,
+    };
+    let (revision, outcome) = rest
+        .handle
+        .run(caller.identity(), command)
+        .await
+        .map_err(Problem::of_write)?;
     match outcome {
         LabelOutcome::Moved { is_new } => Ok((is_new, revision)),
         LabelOutcome::NoSuchRelease => {

@@ -37,6 +37,8 @@ impl ReleaseMetadata {
 
     /// The value to store.
     pub(crate) fn write(&self) -> Bytes {
-        serde_json::to_vec(self).expect("texts and numbers are always JSON").into()
+        serde_json::to_vec(self)
+            .expect("texts and numbers are always JSON")
+            .into()
     }
 }

@@ -1,4 +1,5 @@
-//! Releases: the history of a set, the items of each release, and the differences between two releases.
+//! Releases: the history of a set, the items of each release, and the differences between two
+//! releases.
 
 pub(crate) mod cache;
 pub(crate) mod diff;
@@ -150,24 +151,62 @@ pub(crate) async fn list(
     let page = Page::of(&mut query, &folder)?;
     query.finish()?;
     // The first read determines the revision of the page.
-    let labels = read(&rest, &caller, &page, set.folder("labels/"), page.revision()).await?;
-    let revision = page.from.as_ref().map_or(labels.revision, |place| place.revision);
+    let labels = read(
+        &rest,
+        &caller,
+        &page,
+        set.folder("labels/"),
+        page.revision(),
+    )
+    .await?;
+    let revision = page
+        .from
+        .as_ref()
+        .map_or(labels.revision, |place| place.revision);
     let end = match &page.from {
         Some(place) => number(&place.after),
         None => {
-            let latest = read(&rest, &caller, &page, KeyRange::Single(set.key("latest")), revision).await?;
-            latest.kvs.first().and_then(|kv| number(&kv.value)).map(|latest| latest + 1)
+            let latest = read(
+                &rest,
+                &caller,
+                &page,
+                KeyRange::Single(set.key("latest")),
+                revision,
+            )
+            .await?;
+            latest
+                .kvs
+                .first()
+                .and_then(|kv| number(&kv.value))
+                .map(|latest| latest + 1)
         }
     };
     // Release numbers are consecutive, so a page is a range of keys.
     let end = end.unwrap_or(1);
     let start = end.saturating_sub(page.limit.unsigned_abs()).max(1);
     let key = |version| about_key(&set.prefix(), version);
-    let found = read(&rest, &caller, &page, KeyRange::Span { start: key(start), end: key(end) }, revision).await?;
+    let found = read(
+        &rest,
+        &caller,
+        &page,
+        KeyRange::Span {
+            start: key(start),
+            end: key(end),
+        },
+        revision,
+    )
+    .await?;
     let answer = || {
         let mut labels = names_by_version(&labels.kvs);
-        let (mut items, mut size, mut oldest) = (Vec::new(), PageSize::default(), start);
-        for release in found.kvs.iter().rev().filter_map(|kv| listed(kv, &mut labels)) {
+        let mut items = Vec::new();
+        let mut size = PageSize::default();
+        let mut oldest = start;
+        for release in found
+            .kvs
+            .iter()
+            .rev()
+            .filter_map(|kv| listed(kv, &mut labels))
+        {
             let version = release.about.version;
             items.push(size.count(release));
             if size.is_full() {
@@ -175,11 +214,31 @@ pub(crate) async fn list(
                 break;
             }
         }
-        let place = PageToken { revision, prefix: folder, after: oldest.to_string().into() };
+        let place = PageToken {
+            revision,
+            prefix: folder,
+            after: oldest.to_string().into(),
+        };
         let next_page_token = (oldest > 1).then(|| place.encode());
-        reply(StatusCode::OK, revision, [], &Listing { items, next_page_token, revision: revision.get() })
+        reply(
+            StatusCode::OK,
+            revision,
+            [],
+            &Listing {
+                items,
+                next_page_token,
+                revision: revision.get(),
+            },
+        )
     };
-    Ok(rest.rendering.run(&set.namespace, bytes_of(labels.kvs.iter().chain(&found.kvs)), answer).await)
+    Ok(rest
+        .rendering
+        .run(
+            &set.namespace,
+            bytes_of(labels.kvs.iter().chain(&found.kvs)),
+            answer,
+        )
+        .await)
 }
 
 /// Reads a range for a page at revision `at`. Zero is the newest.
@@ -190,16 +249,30 @@ async fn read(
     range: KeyRange,
     at: Revision,
 ) -> Result<RangeResponse, Problem> {
-    let read = RangeRequest { serializable: at > Revision::ZERO, ..RangeRequest::new(range).at(at) };
-    rest.handle.range(caller, read).await.map_err(|error| page.problem(error))
+    let read = RangeRequest {
+        serializable: at > Revision::ZERO,
+        ..RangeRequest::new(range).at(at)
+    };
+    rest.handle
+        .range(caller, read)
+        .await
+        .map_err(|error| page.problem(error))
 }
 
-/// The names of labels by the releases that they name. Omits invalid names, which only etcd's API can write.
+/// The names of labels by the releases that they name. Omits invalid names, which only etcd's API
+/// can write.
 fn names_by_version(labels: &[KeyValue]) -> BTreeMap<u64, Vec<String>> {
     let mut names = BTreeMap::<u64, Vec<String>>::new();
     for label in labels {
-        let name = label.key.rsplit(|byte| *byte == b'/').next().and_then(|name| str::from_utf8(name).ok());
-        if let (Some(version), Some(name)) = (number(&label.value), name.filter(|name| check_name("", name).is_ok())) {
+        let name = label
+            .key
+            .rsplit(|byte| *byte == b'/')
+            .next()
+            .and_then(|name| str::from_utf8(name).ok());
+        if let (Some(version), Some(name)) = (
+            number(&label.value),
+            name.filter(|name| check_name("", name).is_ok()),
+        ) {
             names.entry(version).or_default().push(name.to_owned());
         }
     }
@@ -208,7 +281,8 @@ fn names_by_version(labels: &[KeyValue]) -> BTreeMap<u64, Vec<String>> {
 
 /// The list entry for a stored record. Takes the names of its labels.
 fn listed(record: &KeyValue, labels: &mut BTreeMap<u64, Vec<String>>) -> Option<ListedRelease> {
-    let (version, about) = (version_of_release(&record.key)?, ReleaseMetadata::read(&record.value));
+    let version = version_of_release(&record.key)?;
+    let about = ReleaseMetadata::read(&record.value);
     Some(ListedRelease {
         about: AboutRelease::of(version, &about),
         item_count: about.item_count,
@@ -242,15 +316,26 @@ pub(crate) async fn show(
     let view = View::of(&mut query)?;
     query.finish()?;
     let release = release_at(&rest, &caller, &set, version).await?;
-    let (revision, etag) = (rest.handle.revision(), [(ETAG, format!("\"{version}\""))]);
+    let revision = rest.handle.revision();
+    let etag = [(ETAG, format!("\"{version}\""))];
     let bytes = size(&release.items);
     if view == View::Values {
-        let answer = || reply(StatusCode::OK, revision, etag, &Plain::of(&release.items).values);
+        let answer = || {
+            reply(
+                StatusCode::OK,
+                revision,
+                etag,
+                &Plain::of(&release.items).values,
+            )
+        };
         return Ok(rest.rendering.run(&set.namespace, bytes, answer).await);
     }
     let about = about(&rest, &caller, &set, version).await?;
     let answer = || {
-        let items = release.items.iter().map(|(key, item)| (key.clone(), document(item)));
+        let items = release
+            .items
+            .iter()
+            .map(|(key, item)| (key.clone(), document(item)));
         let document = ReleaseDocument {
             about: AboutRelease::of(version, &about),
             plain: Plain::of(&release.items),
@@ -286,17 +371,39 @@ pub(crate) async fn compare(
     ReleasePath { set, version }: ReleasePath,
     mut query: Query,
 ) -> Result<Response, Problem> {
-    let against = query.text("against")?.map(|text| parse_version(&text)).transpose()?;
+    let against = query
+        .text("against")?
+        .map(|text| parse_version(&text))
+        .transpose()?;
     query.finish()?;
     let release = release_at(&rest, &caller, &set, version).await?;
     let other = match against {
         Some(against) => release_at(&rest, &caller, &set, against).await?,
-        None => base_at(&rest, &caller, &set, about(&rest, &caller, &set, version).await?.base).await?,
+        None => {
+            base_at(
+                &rest,
+                &caller,
+                &set,
+                about(&rest, &caller, &set, version).await?.base,
+            )
+            .await?
+        }
     };
-    let json = || serde_json::to_vec(&diff(&other.items, &release.items)).expect("a patch is texts and JSON");
-    let json = rest.rendering.run(&set.namespace, size(&other.items) + size(&release.items), json).await;
+    let json = || {
+        serde_json::to_vec(&diff(&other.items, &release.items)).expect("a patch is texts and JSON")
+    };
+    let json = rest
+        .rendering
+        .run(
+            &set.namespace,
+            size(&other.items) + size(&release.items),
+            json,
+        )
+        .await;
     let mut response = ([(CONTENT_TYPE, "application/json-patch+json")], json).into_response();
-    response.headers_mut().insert(REVISION, rest.handle.revision().get().into());
+    response
+        .headers_mut()
+        .insert(REVISION, rest.handle.revision().get().into());
     Ok(response)
 }
 
@@ -306,7 +413,11 @@ mod tests {
 
     #[test]
     fn a_release_has_only_labels_with_valid_names() {
-        let label = |key: &'static str| KeyValue { key: key.into(), value: "1".into(), ..KeyValue::default() };
+        let label = |key: &'static str| KeyValue {
+            key: key.into(),
+            value: "1".into(),
+            ..KeyValue::default()
+        };
         let names = names_by_version(&[label("labels/\u{1}"), label("labels/stable")]);
         assert_eq!(names[&1], ["stable"]);
     }

@@ -1,7 +1,7 @@
 //! Publishes a release from the draft, from changes in the request, or from an older release.
 //!
-//! This member composes and checks the release. The log then decides: the draft and the live release must not have
-//! changed since this member read them. Otherwise it starts again.
+//! This member composes and checks the release. The log then decides: the draft and the live
+//! release must not have changed since this member read them. Otherwise it starts again.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use axum::response::Response;
 use model::{KeyRange, KeyValue, Revision};
 use recipes::Outcome;
 use recipes::config::{
-    Content, ITEMS_MAX, Item, OnFailure, Plan, Publish, PublishOutcome, REVERTED_MAX, Rollout, Target, Write, number,
+    Content, ITEMS_MAX, Item, OnFailure, Plan, Publish, PublishOutcome, REVERTED_MAX, Rollout,
+    Target, Write, number,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -51,16 +52,18 @@ pub(crate) struct ReleaseRequest {
     /// A description for people. At most 4096 bytes.
     #[serde(default)]
     pub(crate) message: String,
-    /// Publishes the live release with these changes, without other edits of the draft. Each member replaces the whole
-    /// item of that name, and `null` deletes the item. If the release is for `live`, the draft gets the changes too.
+    /// Publishes the live release with these changes, without other edits of the draft. Each member
+    /// replaces the whole item of that name, and `null` deletes the item. If the release is for
+    /// `live`, the draft gets the changes too.
     #[serde(default)]
     #[schema(value_type = Option<serde_json::Map<String, Value>>)]
     pub(crate) changes: Option<Map<String, Value>>,
-    /// Publishes the items and the schema of this release again. The draft loses the changes that the live release has
-    /// against it, except for items that were edited since.
+    /// Publishes the items and the schema of this release again. The draft loses the changes that
+    /// the live release has against it, except for items that were edited since.
     #[serde(default)]
     pub(crate) rollback_to: Option<u64>,
-    /// Publishes only if the draft has not changed after this revision: the `revision` of the draft that was reviewed.
+    /// Publishes only if the draft has not changed after this revision: the `revision` of the draft
+    /// that was reviewed.
     #[serde(default)]
     pub(crate) draft_revision: Option<i64>,
     /// The label that will name the release. `live` is the default; `null` moves no label.
@@ -73,8 +76,8 @@ pub(crate) struct ReleaseRequest {
     /// Moves the label in steps, as clients report that they have applied the release.
     #[serde(default)]
     pub(crate) rollout: Option<PlanRequest>,
-    /// Publishes the release now, and moves the label or begins the rollout at this time. Until then `…/rollout` shows
-    /// it as scheduled, and `…/rollout/abort` cancels it.
+    /// Publishes the release now, and moves the label or begins the rollout at this time. Until
+    /// then `…/rollout` shows it as scheduled, and `…/rollout/abort` cancels it.
     #[serde(default)]
     pub(crate) publish_at: Option<Timestamp>,
 }
@@ -110,7 +113,8 @@ pub(crate) struct DryRun {
     /// The release to which the changes refer. Absent for the first release.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) base: Option<u64>,
-    /// Whether the release would have the items and the schema of `base`, while no rollout is active for the label. Then there is nothing to publish.
+    /// Whether the release would have the items and the schema of `base`, while no rollout is
+    /// active for the label. Then there is nothing to publish.
     pub(crate) unchanged: bool,
     /// The changes that clients would get, as a JSON Patch.
     pub(crate) changes: JsonPatch,
@@ -135,41 +139,81 @@ struct Composed {
 impl ReleaseRequest {
     fn check(&self) -> Result<(), Problem> {
         if self.changes.is_some() && self.rollback_to.is_some() {
-            return Err(Problem::invalid("give either \"changes\" or \"rollback_to\""));
+            return Err(Problem::invalid(
+                "give either \"changes\" or \"rollback_to\"",
+            ));
         }
         if self.message.len() > MESSAGE_BYTES_MAX {
-            return Err(Problem::invalid(format!("a message has at most {MESSAGE_BYTES_MAX} bytes")));
+            return Err(Problem::invalid(format!(
+                "a message has at most {MESSAGE_BYTES_MAX} bytes"
+            )));
         }
-        if (self.rollout.is_some() || self.publish_at.is_some() || self.abort_rollout) && self.label.is_none() {
-            return Err(Problem::invalid("\"rollout\", \"publish_at\" and \"abort_rollout\" are for a label"));
+        if (self.rollout.is_some() || self.publish_at.is_some() || self.abort_rollout)
+            && self.label.is_none()
+        {
+            return Err(Problem::invalid(
+                "\"rollout\", \"publish_at\" and \"abort_rollout\" are for a label",
+            ));
         }
-        self.label.as_deref().map_or(Ok(()), |label| check_name("a label", label))
+        self.label
+            .as_deref()
+            .map_or(Ok(()), |label| check_name("a label", label))
     }
 
-    async fn target(&self, rest: &Rest, caller: &Caller, set: &ConfigSet) -> Result<Target, Problem> {
-        let Some(label) = self.label.clone() else { return Ok(Target::Kept) };
-        let (label, begins_at_ms) = (label.into(), self.publish_at.map(Timestamp::ms));
+    async fn target(
+        &self,
+        rest: &Rest,
+        caller: &Caller,
+        set: &ConfigSet,
+    ) -> Result<Target, Problem> {
+        let Some(label) = self.label.clone() else {
+            return Ok(Target::Kept);
+        };
+        let label = label.into();
+        let begins_at_ms = self.publish_at.map(Timestamp::ms);
         match (&self.rollout, begins_at_ms) {
             (None, None) => Ok(Target::Label(label)),
             (None, Some(_)) => {
-                let plan = Plan { steps: Vec::new(), on_failure: OnFailure::Halt };
-                Ok(Target::Rollout { label, plan, begins_at_ms })
+                let plan = Plan {
+                    steps: Vec::new(),
+                    on_failure: OnFailure::Halt,
+                };
+                Ok(Target::Rollout {
+                    label,
+                    plan,
+                    begins_at_ms,
+                })
             }
             (Some(plan), _) => {
                 let plan = if plan.counts_clients() {
-                    clients::look_at_present(rest, caller, set, |clients| plan.plan(set, clients)).await??
+                    clients::look_at_present(rest, caller, set, |clients| plan.plan(set, clients))
+                        .await??
                 } else {
                     plan.plan(set, &[])?
                 };
-                Ok(Target::Rollout { label, plan, begins_at_ms })
+                Ok(Target::Rollout {
+                    label,
+                    plan,
+                    begins_at_ms,
+                })
             }
         }
     }
 
     /// Reads the state that the release builds on. The draft is absent if it does not matter.
-    async fn basis(&self, rest: &Rest, caller: &Caller, set: &ConfigSet, target: &Target) -> Result<Basis, Problem> {
+    async fn basis(
+        &self,
+        rest: &Rest,
+        caller: &Caller,
+        set: &ConfigSet,
+        target: &Target,
+    ) -> Result<Basis, Problem> {
         let label = self.label.as_deref().unwrap_or(LIVE);
-        let parts = [format!("labels/{label}"), format!("labels/{LIVE}"), "rollout".to_owned()];
+        let parts = [
+            format!("labels/{label}"),
+            format!("labels/{LIVE}"),
+            "rollout".to_owned(),
+        ];
         let keys = parts.map(|part| KeyRange::Single(set.key(&part)));
         let (_, [named, live, rollout]) = read_together(rest, caller, keys, Revision::ZERO).await?;
         let version = |label: &[KeyValue]| label.first().and_then(|kv| number(&kv.value));
@@ -187,15 +231,29 @@ impl ReleaseRequest {
                 Some(draft)
             }
         };
-        Ok(Basis { base: (base, base_at(rest, caller, set, base).await?), active, draft })
+        Ok(Basis {
+            base: (base, base_at(rest, caller, set, base).await?),
+            active,
+            draft,
+        })
     }
 
     /// Composes the content of the release.
-    async fn compose(&self, rest: &Rest, caller: &Caller, set: &ConfigSet, basis: &Basis) -> Result<Composed, Problem> {
+    async fn compose(
+        &self,
+        rest: &Rest,
+        caller: &Caller,
+        set: &ConfigSet,
+        basis: &Basis,
+    ) -> Result<Composed, Problem> {
         if let Some(changes) = &self.changes {
             let changes = rest.changes(caller, set, changes).await?;
             let is_live = self.label.as_deref() == Some(LIVE);
-            let writes = if is_live { writes_of(&changes, rest, caller) } else { Vec::new() };
+            let writes = if is_live {
+                writes_of(&changes, rest, caller)
+            } else {
+                Vec::new()
+            };
             let mut content = Content::clone(&basis.base.1);
             for (key, item) in changes {
                 match item {
@@ -206,24 +264,36 @@ impl ReleaseRequest {
             return Ok(Composed { content, writes });
         }
         let mut content = match (self.rollback_to, &basis.draft) {
-            (Some(version), _) => Arc::unwrap_or_clone(release_at(rest, caller, set, version).await?),
-            (None, draft) => draft.as_ref().map(|draft| draft.content.clone()).unwrap_or_default(),
+            (Some(version), _) => {
+                Arc::unwrap_or_clone(release_at(rest, caller, set, version).await?)
+            }
+            (None, draft) => draft
+                .as_ref()
+                .map(|draft| draft.content.clone())
+                .unwrap_or_default(),
         };
         // Takes the changes of an aborted rollout out of the draft, and so out of a release of it.
-        if let Some(rollout) = basis.active.as_ref().filter(|_| self.abort_rollout && self.rollback_to.is_none())
+        if let Some(rollout) = basis
+            .active
+            .as_ref()
+            .filter(|_| self.abort_rollout && self.rollback_to.is_none())
             && let Some(base) = rollout.base
             && let Some(release) = find_release(rest, caller, set, rollout.version).await?
             && let Some(base) = find_release(rest, caller, set, base).await?
         {
             content.take_back(&release, &base);
         }
-        Ok(Composed { content, writes: Vec::new() })
+        Ok(Composed {
+            content,
+            writes: Vec::new(),
+        })
     }
 }
 
 /// Publishes a release: an immutable, numbered snapshot of items.
 ///
-/// The items must satisfy the schema. All clients that follow the label get the release in one step.
+/// The items must satisfy the schema. All clients that follow the label get the release in one
+/// step.
 #[utoipa::path(
     post,
     path = "/configs/{app}/{env}/releases",
@@ -254,15 +324,22 @@ pub(crate) async fn publish(
     headers: HeaderMap,
     Idempotent(rest, Json(request)): Idempotent<Json<ReleaseRequest, LARGE_JSON_BYTES_MAX>>,
 ) -> Result<Response, Problem> {
-    let is_dry = query.choice("dry_run", &[("true", true), ("false", false)])?.unwrap_or(false);
+    let is_dry = query
+        .choice("dry_run", &[("true", true), ("false", false)])?
+        .unwrap_or(false);
     query.finish()?;
     request.check()?;
     let expect = expected_version(&headers)?;
     if let Some((revision, version)) = answered_before(&rest, &caller, is_dry).await? {
         return released(&rest, &caller, &set, request.label, version, revision).await;
     }
-    if request.publish_at.is_some_and(|at| at.ms() <= rest.handle.wall_clock_ms()) {
-        return Err(Problem::invalid("the time in publish_at has passed; without it the release is published at once"));
+    if request
+        .publish_at
+        .is_some_and(|at| at.ms() <= rest.handle.wall_clock_ms())
+    {
+        return Err(Problem::invalid(
+            "the time in publish_at has passed; without it the release is published at once",
+        ));
     }
     let target = request.target(&rest, &caller, &set).await?;
     for _ in 0..ATTEMPTS_MAX {
@@ -277,8 +354,14 @@ pub(crate) async fn publish(
         if is_dry {
             let answer = || {
                 let changes = diff(&base_content.items, &content.items);
-                let is_same = base.is_some() && changes.is_empty() && base_content.schema == content.schema;
-                let dry_run = DryRun { valid: true, base, unchanged: is_same && basis.active.is_none(), changes };
+                let is_same =
+                    base.is_some() && changes.is_empty() && base_content.schema == content.schema;
+                let dry_run = DryRun {
+                    valid: true,
+                    base,
+                    unchanged: is_same && basis.active.is_none(),
+                    changes,
+                };
                 reply(StatusCode::OK, rest.handle.revision(), [], &dry_run)
             };
             let bytes = size(&base_content.items) + size(&content.items);
@@ -303,10 +386,17 @@ pub(crate) async fn publish(
             rollback_to: request.rollback_to,
             draft: basis.draft.map(|draft| draft.revision),
             expect,
-            aborts: basis.active.filter(|_| request.abort_rollout).map(|rollout| rollout.version),
+            aborts: basis
+                .active
+                .filter(|_| request.abort_rollout)
+                .map(|rollout| rollout.version),
             target: target.clone(),
         };
-        let (revision, outcome) = rest.handle.run(caller.identity(), publish).await.map_err(Problem::of_write)?;
+        let (revision, outcome) = rest
+            .handle
+            .run(caller.identity(), publish)
+            .await
+            .map_err(Problem::of_write)?;
         match outcome {
             PublishOutcome::Published { version } => {
                 return released(&rest, &caller, &set, request.label, version, revision).await;
@@ -317,18 +407,32 @@ pub(crate) async fn publish(
             refused => return Err(refusal(&refused, revision)),
         }
     }
-    Err(Problem::new(Kind::DraftChanged, "the draft or the label was changed each time while it was being published"))
+    Err(Problem::new(
+        Kind::DraftChanged,
+        "the draft or the label was changed each time while it was being published",
+    ))
 }
 
-/// The version that an earlier request with the same idempotency key has made. The present draft does not matter then.
-async fn answered_before(rest: &Rest, caller: &Caller, is_dry: bool) -> Result<Option<(Revision, u64)>, Problem> {
+/// The version that an earlier request with the same idempotency key has made. The present draft
+/// does not matter then.
+async fn answered_before(
+    rest: &Rest,
+    caller: &Caller,
+    is_dry: bool,
+) -> Result<Option<(Revision, u64)>, Problem> {
     if is_dry {
         return Ok(None);
     }
-    let before = rest.handle.answered_before(caller.identity()).await.map_err(Problem::of_write)?;
+    let before = rest
+        .handle
+        .answered_before(caller.identity())
+        .await
+        .map_err(Problem::of_write)?;
     match before {
         None => Ok(None),
-        Some((revision, Outcome::Publish(PublishOutcome::Published { version }))) => Ok(Some((revision, version))),
+        Some((revision, Outcome::Publish(PublishOutcome::Published { version }))) => {
+            Ok(Some((revision, version)))
+        }
         // Another client has overwritten the stored answer.
         Some(_) => Err(Problem::of_write(node::Error::KeyReused)),
     }
@@ -357,19 +461,39 @@ async fn released(
         };
         reply(StatusCode::CREATED, revision, [location, etag], &document)
     };
-    Ok(rest.rendering.run(&set.namespace, size(&base.items) + size(&release.items), answer).await)
+    Ok(rest
+        .rendering
+        .run(
+            &set.namespace,
+            size(&base.items) + size(&release.items),
+            answer,
+        )
+        .await)
 }
 
-/// Checks the number and the size of the items, and the items against the schema. Secrets are checked in the clear.
+/// Checks the number and the size of the items, and the items against the schema. Secrets are
+/// checked in the clear.
 async fn check(rest: &Rest, set: &ConfigSet, content: &Content) -> Result<(), Problem> {
     if content.items.len() > ITEMS_MAX {
         return Err(too_large(set));
     }
     check_memory(&content.items)?;
-    let Some(text) = content.schema.clone() else { return Ok(()) };
-    let value = |(key, item): (&String, &Item)| Ok((key.clone(), plain(&rest.vault.open(set, key, item)?)));
-    let instance = || content.items.iter().map(value).collect::<Result<Map<String, Value>, Problem>>();
-    let instance = rest.rendering.run(&set.namespace, size(&content.items), instance).await?;
+    let Some(text) = content.schema.clone() else {
+        return Ok(());
+    };
+    let value =
+        |(key, item): (&String, &Item)| Ok((key.clone(), plain(&rest.vault.open(set, key, item)?)));
+    let instance = || {
+        content
+            .items
+            .iter()
+            .map(value)
+            .collect::<Result<Map<String, Value>, Problem>>()
+    };
+    let instance = rest
+        .rendering
+        .run(&set.namespace, size(&content.items), instance)
+        .await?;
     schema::check(rest, &set.namespace, text.into(), Some(instance)).await
 }
 
@@ -384,8 +508,13 @@ fn too_many_changes() -> Problem {
 
 /// The version that the newest release must have, by the headers. 0 means that there must be none.
 fn expected_version(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
-    let refusal = || Problem::invalid("If-Match is the version of a release in quotes, If-None-Match is \"*\"");
-    match (Tags::parse_one(headers, &IF_MATCH)?, Tags::parse_one(headers, &IF_NONE_MATCH)?) {
+    let refusal = || {
+        Problem::invalid("If-Match is the version of a release in quotes, If-None-Match is \"*\"")
+    };
+    match (
+        Tags::parse_one(headers, &IF_MATCH)?,
+        Tags::parse_one(headers, &IF_NONE_MATCH)?,
+    ) {
         (None, None) => Ok(None),
         (None, Some(Tags::Any)) => Ok(Some(0)),
         (Some(Tags::Listed(tags)), None) => {
@@ -404,8 +533,13 @@ fn refusal(outcome: &PublishOutcome, revision: Revision) -> Problem {
                 0 => "there is no release yet".to_owned(),
                 latest => format!("the newest release is {latest}"),
             };
-            let facts = Facts { current_version: Some(*latest), ..Facts::default() };
-            Problem::new(Kind::VersionConflict, detail).seen_at(revision).with(facts)
+            let facts = Facts {
+                current_version: Some(*latest),
+                ..Facts::default()
+            };
+            Problem::new(Kind::VersionConflict, detail)
+                .seen_at(revision)
+                .with(facts)
         }
         PublishOutcome::RolloutActive { version } => rollout_active(*version),
         PublishOutcome::Published { .. } | PublishOutcome::Outdated => {
@@ -416,6 +550,13 @@ fn refusal(outcome: &PublishOutcome, revision: Revision) -> Problem {
 
 /// The problem of an active rollout.
 pub(crate) fn rollout_active(version: u64) -> Problem {
-    let facts = Facts { current_version: Some(version), ..Facts::default() };
-    Problem::new(Kind::RolloutActive, format!("release {version} is being rolled out, or is scheduled")).with(facts)
+    let facts = Facts {
+        current_version: Some(version),
+        ..Facts::default()
+    };
+    Problem::new(
+        Kind::RolloutActive,
+        format!("release {version} is being rolled out, or is scheduled"),
+    )
+    .with(facts)
 }

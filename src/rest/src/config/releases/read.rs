@@ -36,35 +36,73 @@ async fn read_release(
     version: u64,
 ) -> Result<Option<(Revision, Arc<Content>)>, Problem> {
     let key = release_key(&set.prefix(), version);
-    let _turn = rest.rendering.turn_to_read_release(caller, &set.namespace).await;
-    // Reads the key without its value first, to see whether the cached release is still in the store.
+    let _turn = rest
+        .rendering
+        .turn_to_read_release(caller, &set.namespace)
+        .await;
+    // Reads the key without its value first, to see whether the cached release is still in the
+    // store.
     let single = || RangeRequest::new(KeyRange::Single(key.clone()));
     if let Some((made_at, release)) = rest.releases.get(&key) {
-        let probe = RangeRequest { keys_only: true, serializable: true, ..single() };
-        let probe = rest.handle.range(caller, probe).await.map_err(Problem::of_read)?;
-        if probe.kvs.first().is_some_and(|kv| kv.mod_revision == made_at) {
+        let probe = RangeRequest {
+            keys_only: true,
+            serializable: true,
+            ..single()
+        };
+        let probe = rest
+            .handle
+            .range(caller, probe)
+            .await
+            .map_err(Problem::of_read)?;
+        if probe
+            .kvs
+            .first()
+            .is_some_and(|kv| kv.mod_revision == made_at)
+        {
             return Ok(Some((made_at, release)));
         }
     }
-    let read = rest.handle.range(caller, single()).await.map_err(Problem::of_read)?;
-    let Some(kv) = read.kvs.first() else { return Ok(None) };
+    let read = rest
+        .handle
+        .range(caller, single())
+        .await
+        .map_err(Problem::of_read)?;
+    let Some(kv) = read.kvs.first() else {
+        return Ok(None);
+    };
     let parse = || {
         // After a change, many streams read the same release at once. Only the first one parses it.
-        if let Some(cached) = rest.releases.get(&key).filter(|(made_at, _)| *made_at == kv.mod_revision) {
+        if let Some(cached) = rest
+            .releases
+            .get(&key)
+            .filter(|(made_at, _)| *made_at == kv.mod_revision)
+        {
             return Some(cached);
         }
         // Ignores values that another program wrote to this key.
         let release = Arc::new(Content::read(&kv.value)?);
-        rest.releases.keep(key.clone(), kv.mod_revision, memory_of(&release), Arc::clone(&release));
+        rest.releases.keep(
+            key.clone(),
+            kv.mod_revision,
+            memory_of(&release),
+            Arc::clone(&release),
+        );
         Some((kv.mod_revision, release))
     };
-    Ok(rest.rendering.run(&set.namespace, kv.value.len(), parse).await)
+    Ok(rest
+        .rendering
+        .run(&set.namespace, kv.value.len(), parse)
+        .await)
 }
 
 /// Estimates the memory of a parsed release in bytes.
 fn memory_of(release: &Content) -> usize {
     let length = |text: &Option<String>| text.as_ref().map_or(0, String::len);
-    let entries: usize = release.items.values().map(|item| ENTRY_BYTES + length(&item.content_type)).sum();
+    let entries: usize = release
+        .items
+        .values()
+        .map(|item| ENTRY_BYTES + length(&item.content_type))
+        .sum();
     ENTRY_BYTES + length(&release.schema) + entries + size(&release.items)
 }
 
@@ -90,7 +128,9 @@ pub(crate) async fn base_at(
     version: Option<u64>,
 ) -> Result<Arc<Content>, Problem> {
     match version {
-        Some(version) => Ok(find_release(rest, caller, set, version).await?.unwrap_or_default()),
+        Some(version) => Ok(find_release(rest, caller, set, version)
+            .await?
+            .unwrap_or_default()),
         None => Ok(Arc::default()),
     }
 }
@@ -103,12 +143,24 @@ pub(crate) async fn about(
     version: u64,
 ) -> Result<ReleaseMetadata, Problem> {
     let key = KeyRange::Single(about_key(&set.prefix(), version));
-    let read = RangeRequest { serializable: true, ..RangeRequest::new(key) };
-    let read = rest.handle.range(caller, read).await.map_err(Problem::of_read)?;
-    Ok(read.kvs.first().map(|kv| ReleaseMetadata::read(&kv.value)).unwrap_or_default())
+    let read = RangeRequest {
+        serializable: true,
+        ..RangeRequest::new(key)
+    };
+    let read = rest
+        .handle
+        .range(caller, read)
+        .await
+        .map_err(Problem::of_read)?;
+    Ok(read
+        .kvs
+        .first()
+        .map(|kv| ReleaseMetadata::read(&kv.value))
+        .unwrap_or_default())
 }
 
-/// The releases of a configuration's layers. Their memory counts for the user, as the keys that it follows.
+/// The releases of a configuration's layers. Their memory counts for the user, as the keys that it
+/// follows.
 #[derive(Debug)]
 pub(crate) struct Effective {
     /// The release of each layer.
@@ -124,23 +176,39 @@ struct HeldRelease {
 }
 
 impl HeldRelease {
-    async fn read(rest: &Rest, caller: &Identity, set: &ConfigSet, version: u64) -> Result<Option<Self>, Problem> {
-        let Some((made_at, release)) = read_release(rest, caller, set, version).await? else { return Ok(None) };
+    async fn read(
+        rest: &Rest,
+        caller: &Identity,
+        set: &ConfigSet,
+        version: u64,
+    ) -> Result<Option<Self>, Problem> {
+        let Some((made_at, release)) = read_release(rest, caller, set, version).await? else {
+            return Ok(None);
+        };
         let counted = async move {
             let memory = rest
                 .handle
-                .reserve_followed(caller, set.namespace.as_str().as_bytes(), memory_of(&release))
+                .reserve_followed(
+                    caller,
+                    set.namespace.as_str().as_bytes(),
+                    memory_of(&release),
+                )
                 .map_err(Problem::of_read)?;
             Ok((release, memory))
         };
-        let key = (caller.tenant().to_owned(), release_key(&set.prefix(), version), made_at);
+        let key = (
+            caller.tenant().to_owned(),
+            release_key(&set.prefix(), version),
+            made_at,
+        );
         let content = rest.releases.held.get_or_make(key, counted).await?;
         Ok(Some(Self { made_at, content }))
     }
 }
 
 impl Effective {
-    /// Reads the layers at these versions. A layer has no release if another program deleted it from the store.
+    /// Reads the layers at these versions. A layer has no release if another program deleted it
+    /// from the store.
     pub(crate) async fn read(
         rest: &Rest,
         caller: &Identity,
@@ -157,20 +225,31 @@ impl Effective {
         Ok(Self { versions, releases })
     }
 
-    /// The versions of the releases, and the revisions that made them. They identify the items of the same layers.
+    /// The versions of the releases, and the revisions that made them. They identify the items of
+    /// the same layers.
     pub(crate) fn identity(&self) -> (&[Option<u64>], Vec<Option<Revision>>) {
-        let made_at = |release: &Option<HeldRelease>| release.as_ref().map(|release| release.made_at);
+        let made_at =
+            |release: &Option<HeldRelease>| release.as_ref().map(|release| release.made_at);
         (&self.versions, self.releases.iter().map(made_at).collect())
     }
 
     /// Size of the releases in bytes.
     pub(crate) fn size(&self) -> usize {
-        self.releases.iter().flatten().map(|release| size(&release.content.items)).sum()
+        self.releases
+            .iter()
+            .flatten()
+            .map(|release| size(&release.content.items))
+            .sum()
     }
 
     /// Refuses layers that together need too much memory in an answer.
     pub(crate) fn check_memory(&self) -> Result<(), Problem> {
-        check_memory(self.releases.iter().flatten().flat_map(|release| &release.content.items))
+        check_memory(
+            self.releases
+                .iter()
+                .flatten()
+                .flat_map(|release| &release.content.items),
+        )
     }
 
     /// Whether a layer has a release.
@@ -195,10 +274,25 @@ mod tests {
     use crate::config::item::Items;
 
     fn release(items: &[(&str, &str)]) -> HeldRelease {
-        let item = |value: &str| Item { value: value.to_owned().into(), content_type: None };
-        let items: Items = items.iter().map(|(key, value)| ((*key).to_owned(), item(value))).collect();
-        let counted = (Arc::new(Content { items, schema: None }), node::MemoryBudget::new(0).reservation());
-        HeldRelease { made_at: Revision::ZERO, content: Shared::alone(counted) }
+        let item = |value: &str| Item {
+            value: value.to_owned().into(),
+            content_type: None,
+        };
+        let items: Items = items
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), item(value)))
+            .collect();
+        let counted = (
+            Arc::new(Content {
+                items,
+                schema: None,
+            }),
+            node::MemoryBudget::new(0).reservation(),
+        );
+        HeldRelease {
+            made_at: Revision::ZERO,
+            content: Shared::alone(counted),
+        }
     }
 
     #[test]
@@ -209,9 +303,15 @@ mod tests {
             None,
             Some(release(&[])),
         ];
-        let effective = Effective { versions: vec![Some(1), Some(2), None, Some(3)], releases };
-        let items: Vec<_> =
-            effective.items().into_iter().map(|(key, (layer, item))| (key, layer, &*item.value)).collect();
+        let effective = Effective {
+            versions: vec![Some(1), Some(2), None, Some(3)],
+            releases,
+        };
+        let items: Vec<_> = effective
+            .items()
+            .into_iter()
+            .map(|(key, (layer, item))| (key, layer, &*item.value))
+            .collect();
         assert_eq!(items, [("a", 0, &b"base"[..]), ("b", 1, b"env")]);
     }
 }

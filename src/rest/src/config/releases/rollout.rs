@@ -1,4 +1,5 @@
-//! Rollouts: a release reaches clients step by step. Operators can pause, resume, promote and abort it.
+//! Rollouts: a release reaches clients step by step. Operators can pause, resume, promote and abort
+//! it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +10,8 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use model::{KeyRange, RangeRequest, Revision};
 use recipes::config::{
-    ControlOutcome, ControlRollout, OnFailure, Plan, Rollout, RolloutAction, RolloutState, Scope, Step,
+    ControlOutcome, ControlRollout, OnFailure, Plan, Rollout, RolloutAction, RolloutState, Scope,
+    Step,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -42,8 +44,9 @@ const BAKE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
     "on_failure": "rollback"
 }))]
 pub(crate) struct PlanRequest {
-    /// The steps in order, 1 to 64. Each adds its clients to those of the steps before. Without a step of 100 percent,
-    /// the rollout is `ready` after the last step. The other clients get the release when an operator promotes it.
+    /// The steps in order, 1 to 64. Each adds its clients to those of the steps before. Without a
+    /// step of 100 percent, the rollout is `ready` after the last step. The other clients get the
+    /// release when an operator promotes it.
     pub(crate) steps: Vec<StepRequest>,
     /// Reaction to too many failures; `halt` is the default.
     #[serde(default)]
@@ -54,15 +57,16 @@ pub(crate) struct PlanRequest {
 #[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct StepRequest {
-    /// Percentage of clients, chosen by a hash of their names: 1 to 100. Without `min_acks`, it is raised until it selects at
-    /// least one client.
+    /// Percentage of clients, chosen by a hash of their names: 1 to 100. Without `min_acks`, it is
+    /// raised until it selects at least one client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) percent: Option<u32>,
     /// Clients that have all these labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) selector: Option<BTreeMap<String, String>>,
-    /// Number of clients that must have applied the release before the next step begins, over all steps. Default: nine in
-    /// ten of the clients that this step and those before it select when the release is published, rounded up, at least 1.
+    /// Number of clients that must have applied the release before the next step begins, over all
+    /// steps. Default: nine in ten of the clients that this step and those before it select when
+    /// the release is published, rounded up, at least 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) min_acks: Option<u32>,
     /// Time for which `min_acks` must hold without a break: up to `720h`.
@@ -98,8 +102,8 @@ pub(crate) struct RolloutDocument {
     pub(crate) version: u64,
     /// The label that will name the release.
     pub(crate) label: String,
-    /// The release to which its changes refer. Clients keep that one until the rollout reaches them. Absent for the
-    /// first release.
+    /// The release to which its changes refer. Clients keep that one until the rollout reaches
+    /// them. Absent for the first release.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) base: Option<u64>,
     /// Start time, if the rollout has not begun.
@@ -112,8 +116,8 @@ pub(crate) struct RolloutDocument {
     /// Whether enough clients have applied the release, and the step's `bake` is running.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) baking: bool,
-    /// Number of clients with open sessions to which the rollout gives the release now. Only while it is active, and only
-    /// in the answer of `GET`.
+    /// Number of clients with open sessions to which the rollout gives the release now. Only while
+    /// it is active, and only in the answer of `GET`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) selected: Option<usize>,
     /// Number of clients that applied the release.
@@ -129,7 +133,8 @@ pub(crate) struct RolloutDocument {
     /// After a rollback or an abort: items whose changes have left the draft.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) reverted: Vec<String>,
-    /// After a rollback or an abort: items that keep their value in the draft, because they were edited since.
+    /// After a rollback or an abort: items that keep their value in the draft, because they were
+    /// edited since.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) kept: Vec<String>,
 }
@@ -142,7 +147,8 @@ pub(crate) enum RolloutStatus {
     Scheduled,
     /// The rollout proceeds as clients report.
     Running,
-    /// All steps have succeeded, but none reaches all clients. Promote the release to give it to the others.
+    /// All steps have succeeded, but none reaches all clients. Promote the release to give it to
+    /// the others.
     Ready,
     /// An operator paused it.
     Paused,
@@ -165,22 +171,28 @@ impl PlanRequest {
     /// Checks the request, and converts it to a plan for these clients.
     pub(crate) fn plan(&self, set: &ConfigSet, clients: &[Client]) -> Result<Plan, Problem> {
         if !(1..=STEPS_MAX).contains(&self.steps.len()) {
-            return Err(Problem::invalid(format!("a rollout has 1 to {STEPS_MAX} steps")));
+            return Err(Problem::invalid(format!(
+                "a rollout has 1 to {STEPS_MAX} steps"
+            )));
         }
         let on_failure = match self.on_failure {
             FailurePolicy::Halt => OnFailure::Halt,
             FailurePolicy::Rollback => OnFailure::Rollback,
         };
         // The clients that no step has selected yet, with their positions.
-        let mut others: Vec<(u64, &Client)> =
-            clients.iter().map(|client| (position_of(set, &client.name), client)).collect();
+        let mut others: Vec<(u64, &Client)> = clients
+            .iter()
+            .map(|client| (position_of(set, &client.name), client))
+            .collect();
         let first = others.iter().map(|(position, _)| *position).min();
         let least_percent = first.and_then(|first| u32::try_from(first / 100 + 1).ok());
         let mut steps = Vec::with_capacity(self.steps.len());
         for request in &self.steps {
             let mut step = request.step()?;
             // In a small fleet, ten percent can be no client at all. The step then waits for ever.
-            if let (Scope::Percent(percent), Some(least), None) = (&mut step.scope, least_percent, request.min_acks) {
+            if let (Scope::Percent(percent), Some(least), None) =
+                (&mut step.scope, least_percent, request.min_acks)
+            {
                 *percent = (*percent).max(least);
             }
             others.retain(|(position, client)| !client.is_within(&step.scope, *position));
@@ -203,15 +215,29 @@ impl StepRequest {
                 check_labels(labels)?;
                 Scope::Selector(labels.clone())
             }
-            (_, _) => return Err(Problem::invalid("a step has a percent of 1 to 100, or a selector of labels")),
+            (_, _) => {
+                return Err(Problem::invalid(
+                    "a step has a percent of 1 to 100, or a selector of labels",
+                ));
+            }
         };
         let min_acks = self.min_acks.unwrap_or(1);
         if min_acks == 0 {
             return Err(Problem::invalid("min_acks is at least 1"));
         }
-        let bake = self.bake.map(|bake| bake.within("bake", Duration::ZERO, BAKE_MAX)).transpose()?.unwrap_or_default();
-        let bake_ms = u32::try_from(bake.as_millis()).expect("30 days are less than 2^32 milliseconds");
-        Ok(Step { scope, min_acks, bake_ms, max_failures: self.max_failures })
+        let bake = self
+            .bake
+            .map(|bake| bake.within("bake", Duration::ZERO, BAKE_MAX))
+            .transpose()?
+            .unwrap_or_default();
+        let bake_ms =
+            u32::try_from(bake.as_millis()).expect("30 days are less than 2^32 milliseconds");
+        Ok(Step {
+            scope,
+            min_acks,
+            bake_ms,
+            max_failures: self.max_failures,
+        })
     }
 
     fn of(step: &Step) -> Self {
@@ -220,7 +246,13 @@ impl StepRequest {
             Scope::Selector(labels) => (None, Some(labels.clone())),
         };
         let bake = (step.bake_ms > 0).then(|| Duration::from_millis(step.bake_ms.into()).into());
-        Self { percent, selector, min_acks: Some(step.min_acks), bake, max_failures: step.max_failures }
+        Self {
+            percent,
+            selector,
+            min_acks: Some(step.min_acks),
+            bake,
+            max_failures: step.max_failures,
+        }
     }
 }
 
@@ -284,23 +316,40 @@ pub(crate) async fn show(
     let mut document = RolloutDocument::from(&rollout);
     let steps = rollout.steps_begun();
     if !steps.is_empty() {
-        let selected = |clients: &[Client]| clients.iter().filter(|client| client.is_selected(&set, steps)).count();
+        let selected = |clients: &[Client]| {
+            clients
+                .iter()
+                .filter(|client| client.is_selected(&set, steps))
+                .count()
+        };
         document.selected = Some(clients::look_at_present(&rest, &caller, &set, selected).await?);
     }
     Ok(reply(StatusCode::OK, revision, [], &document))
 }
 
-async fn read(rest: &Rest, caller: &Caller, set: &ConfigSet) -> Result<(Revision, Option<Rollout>), Problem> {
+async fn read(
+    rest: &Rest,
+    caller: &Caller,
+    set: &ConfigSet,
+) -> Result<(Revision, Option<Rollout>), Problem> {
     let read = RangeRequest::new(KeyRange::Single(set.key("rollout")));
-    let read = rest.handle.range(caller, read).await.map_err(Problem::of_read)?;
-    Ok((read.revision, read.kvs.first().and_then(|kv| Rollout::parse(&kv.value))))
+    let read = rest
+        .handle
+        .range(caller, read)
+        .await
+        .map_err(Problem::of_read)?;
+    Ok((
+        read.revision,
+        read.kvs.first().and_then(|kv| Rollout::parse(&kv.value)),
+    ))
 }
 
 fn no_rollout() -> Problem {
     Problem::new(Kind::ConfigNotFound, "this set has never had a rollout")
 }
 
-/// Declares an operation that controls the newest rollout: its description, function, path, name and action.
+/// Declares an operation that controls the newest rollout: its description, function, path, name
+/// and action.
 macro_rules! control {
     ($(#[doc = $doc:tt])+ $name:ident, $path:tt, $operation:tt, $action:ident) => {
         $(#[doc = $doc])+
@@ -338,20 +387,24 @@ control! {
 }
 
 control! {
-    /// Resumes a rollout that was paused or halted. Earlier failures no longer count. Repeating it is safe.
+    /// Resumes a rollout that was paused or halted. Earlier failures no longer count. Repeating it
+    /// is safe.
     resume, "/configs/{app}/{env}/rollout/resume", "resumeConfigRollout", Resume
 }
 
 control! {
-    /// Gives the release to all clients now, and ends the rollout. Its remaining steps are skipped. Repeating it is safe.
+    /// Gives the release to all clients now, and ends the rollout. Its remaining steps are skipped.
+    /// Repeating it is safe.
     promote, "/configs/{app}/{env}/rollout/promote", "promoteConfigRollout", Promote
 }
 
 control! {
-    /// Aborts a rollout, even before its start: all clients get the release that the label names. Repeating it is safe.
+    /// Aborts a rollout, even before its start: all clients get the release that the label names.
+    /// Repeating it is safe.
     ///
-    /// The changes of the release leave the draft, so that the next release does not bring them back: `reverted` lists
-    /// them. `kept` lists items that were edited since. If it was the first release of a set, the draft keeps its changes.
+    /// The changes of the release leave the draft, so that the next release does not bring them
+    /// back: `reverted` lists them. `kept` lists items that were edited since. If it was the first
+    /// release of a set, the draft keeps its changes.
     abort, "/configs/{app}/{env}/rollout/abort", "abortConfigRollout", Abort
 }
 
@@ -362,20 +415,46 @@ async fn control(
     mut query: Query,
     action: RolloutAction,
 ) -> Result<Response, Problem> {
-    let version = query.text("version")?.map(|text| parse_version(&text)).transpose()?;
+    let version = query
+        .text("version")?
+        .map(|text| parse_version(&text))
+        .transpose()?;
     query.finish()?;
     let version = match version {
         Some(version) => version,
-        // The newest rollout. The command names its release, so it cannot affect a rollout that begins meanwhile.
-        None => read(rest, caller, set).await?.1.ok_or_else(no_rollout)?.version,
+        // The newest rollout. The command names its release, so it cannot affect a rollout that
+        // begins meanwhile.
+        None => {
+            read(rest, caller, set)
+                .await?
+                .1
+                .ok_or_else(no_rollout)?
+                .version
+        }
     };
-    let control = ControlRollout { set: set.prefix(), version, action };
-    let (revision, outcome) = rest.handle.run(caller.identity(), control).await.map_err(Problem::of_write)?;
+    let control = ControlRollout {
+        set: set.prefix(),
+        version,
+        action,
+    };
+    let (revision, outcome) = rest
+        .handle
+        .run(caller.identity(), control)
+        .await
+        .map_err(Problem::of_write)?;
     match outcome {
-        ControlOutcome::Done(rollout) => Ok(reply(StatusCode::OK, revision, [], &RolloutDocument::from(&rollout))),
+        ControlOutcome::Done(rollout) => Ok(reply(
+            StatusCode::OK,
+            revision,
+            [],
+            &RolloutDocument::from(&rollout),
+        )),
         ControlOutcome::NoRollout => Err(no_rollout()),
         ControlOutcome::Another(rollout) => {
-            let facts = Facts { current_version: Some(rollout.version), ..Facts::default() };
+            let facts = Facts {
+                current_version: Some(rollout.version),
+                ..Facts::default()
+            };
             let detail = format!("the newest rollout is of release {}", rollout.version);
             Err(Problem::new(Kind::VersionConflict, detail).with(facts))
         }

@@ -23,8 +23,8 @@ const YAML: &str = "application/yaml";
 
 const TAR: &str = "application/x-tar";
 
-/// Maximum number of values, and of bytes of text, to which all aliases of a request expand. A few bytes of aliases
-/// within aliases can expand to a huge value.
+/// Maximum number of values, and of bytes of text, to which all aliases of a request expand. A few
+/// bytes of aliases within aliases can expand to a huge value.
 const ALIASED_NODES_MAX: usize = 50_000;
 const ALIASED_BYTES_MAX: usize = LARGE_JSON_BYTES_MAX;
 
@@ -58,18 +58,28 @@ impl Format {
             YAML | "application/x-yaml" | "text/yaml" => Ok(Self::Yaml),
             TAR => Ok(Self::Tar),
             _ => {
-                let detail = format!("the body must come with Content-Type: application/json, {YAML} or {TAR}");
+                let detail = format!(
+                    "the body must come with Content-Type: application/json, {YAML} or {TAR}"
+                );
                 Err(Problem::new(Kind::UnsupportedMediaType, detail))
             }
         }
     }
 
     /// Renders the answer. `at_ms` is the time of the files in an archive.
-    pub(crate) fn answer(self, transfer: Transfer, revision: Revision, at_ms: u64) -> Result<Response, Problem> {
+    pub(crate) fn answer(
+        self,
+        transfer: Transfer,
+        revision: Revision,
+        at_ms: u64,
+    ) -> Result<Response, Problem> {
         let (media_type, body) = match self {
             Self::Json => return Ok(reply(StatusCode::OK, revision, [], &transfer)),
             Self::Yaml => (YAML, write_yaml(&transfer, YAML_BYTES_MAX)?.into_bytes()),
-            Self::Tar => (TAR, archive::write(&write_files(transfer, YAML_BYTES_MAX)?, at_ms / 1000)),
+            Self::Tar => (
+                TAR,
+                archive::write(&write_files(transfer, YAML_BYTES_MAX)?, at_ms / 1000),
+            ),
         };
         let headers = [
             (CONTENT_TYPE, HeaderValue::from_static(media_type)),
@@ -95,7 +105,12 @@ impl<S: Sync> FromRequest<S> for ImportBody {
         let body = match format {
             Format::Json => body::read_json(request, LARGE_JSON_BYTES_MAX).await?,
             Format::Yaml | Format::Tar => {
-                body::read(request.into_body(), LARGE_JSON_BYTES_MAX, Kind::RequestTooLarge).await?
+                body::read(
+                    request.into_body(),
+                    LARGE_JSON_BYTES_MAX,
+                    Kind::RequestTooLarge,
+                )
+                .await?
             }
         };
         Ok(Self { format, body })
@@ -109,7 +124,8 @@ impl ImportBody {
             Format::Json => body::parse(&self.body),
             Format::Yaml => read_yaml("the body", &self.body, 1),
             Format::Tar => {
-                let (mut all, files) = (Transfer::default(), archive::read(&self.body)?);
+                let mut all = Transfer::default();
+                let files = archive::read(&self.body)?;
                 for (name, content) in &files {
                     all.sets.extend(read_yaml(name, content, files.len())?.sets);
                 }
@@ -137,8 +153,12 @@ impl fmt::Write for YamlText {
     }
 }
 
-/// Writes a file for each set. Returns their names and texts, which have at most `bytes_left` bytes together.
-fn write_files(transfer: Transfer, mut bytes_left: usize) -> Result<Vec<(String, String)>, Problem> {
+/// Writes a file for each set. Returns their names and texts, which have at most `bytes_left` bytes
+/// together.
+fn write_files(
+    transfer: Transfer,
+    mut bytes_left: usize,
+) -> Result<Vec<(String, String)>, Problem> {
     let files = transfer.sets.into_iter().map(|set| {
         let name = format!("{}/{}.yaml", set.app, set.env);
         let text = write_yaml(&Transfer { sets: vec![set] }, bytes_left)?;
@@ -149,13 +169,22 @@ fn write_files(transfer: Transfer, mut bytes_left: usize) -> Result<Vec<(String,
 }
 
 fn write_yaml(transfer: &Transfer, bytes_max: usize) -> Result<String, Problem> {
-    let mut yaml = YamlText { text: String::new(), bytes_max, is_too_long: false };
+    let mut yaml = YamlText {
+        text: String::new(),
+        bytes_max,
+        is_too_long: false,
+    };
     let written = serde_saphyr::to_fmt_writer(&mut yaml, transfer);
     if yaml.is_too_long {
         let detail = "the configuration has more than 64 MiB as YAML; export it as JSON";
         return Err(Problem::new(Kind::ConfigTooLarge, detail));
     }
-    let failure = |error| Problem::new(Kind::Internal, format!("the configuration cannot be written as YAML: {error}"));
+    let failure = |error| {
+        Problem::new(
+            Kind::Internal,
+            format!("the configuration cannot be written as YAML: {error}"),
+        )
+    };
     written.map_err(failure)?;
     Ok(yaml.text)
 }
@@ -169,7 +198,8 @@ fn read_yaml(what: &str, text: &[u8], files: usize) -> Result<Transfer, Problem>
             max_recorded_anchor_events: nodes_max,
         },
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: nodes_max },
-        // The library copies a merged value at each level of its nesting, and no budget counts these copies.
+        // The library copies a merged value at each level of its nesting, and no budget counts
+        // these copies.
         merge_keys: serde_saphyr::MergeKeyPolicy::Error,
     };
     serde_saphyr::from_slice_with_options(text, options).map_err(|error| {
@@ -198,35 +228,58 @@ mod tests {
 
     #[test]
     fn every_text_is_the_same_after_a_journey_in_yaml() {
-        let keys = ["50", "no", "~", "null", "1e3", "a: b", "# c", "---", "- x", "ü", "a/b", "<<"];
-        let texts = ["", " a\n  b\n", "a\r\nb", "\n\n", "a\t\n\n\n", "ü\u{7}\u{2028}"];
+        let keys = [
+            "50", "no", "~", "null", "1e3", "a: b", "# c", "---", "- x", "ü", "a/b", "<<",
+        ];
+        let texts = [
+            "",
+            " a\n  b\n",
+            "a\r\nb",
+            "\n\n",
+            "a\t\n\n\n",
+            "ü\u{7}\u{2028}",
+        ];
         for text in keys.iter().chain(&texts) {
             let item = serde_json::json!({"value": text, "content_type": "text/plain"});
-            let items: serde_json::Value = keys.iter().map(|key| ((*key).to_owned(), item.clone())).collect();
+            let items: serde_json::Value = keys
+                .iter()
+                .map(|key| ((*key).to_owned(), item.clone()))
+                .collect();
             let schema = serde_json::json!({"properties": {"a": {"maximum": 1.5, "enum": [text, 7, null, true]}}});
             let values: serde_json::Value = keys.iter().map(|key| (*key, *text)).collect();
-            let set =
-                serde_json::json!({"app": "shop", "env": "1", "values": values, "items": items, "schema": schema});
+            let set = serde_json::json!({"app": "shop", "env": "1", "values": values, "items": items, "schema": schema});
             let sets = serde_json::json!({"sets": [set]});
             let sent = transfer(&sets.to_string());
             let yaml = write_yaml(&sent, YAML_BYTES_MAX).unwrap();
-            assert_eq!(json(&read_yaml("", yaml.as_bytes(), 1).unwrap()), json(&sent), "{yaml}");
+            assert_eq!(
+                json(&read_yaml("", yaml.as_bytes(), 1).unwrap()),
+                json(&sent),
+                "{yaml}"
+            );
         }
     }
 
     #[test]
     fn the_files_of_an_archive_share_one_limit() {
         let sets = || transfer(r#"{"sets": [{"app": "a", "env": "b"}, {"app": "a", "env": "c"}]}"#);
-        let bytes = write_files(sets(), YAML_BYTES_MAX).unwrap().iter().map(|(_, text)| text.len()).sum();
+        let bytes = write_files(sets(), YAML_BYTES_MAX)
+            .unwrap()
+            .iter()
+            .map(|(_, text)| text.len())
+            .sum();
         assert!(write_files(sets(), bytes).is_ok() && write_files(sets(), bytes - 1).is_err());
     }
 
     #[test]
     fn a_file_is_easy_to_read() {
-        let sent =
-            transfer(r#"{"sets": [{"app": "shop", "env": "prod", "values": {"motd": "a\nb\n", "pool.size": 50}}]}"#);
+        let sent = transfer(
+            r#"{"sets": [{"app": "shop", "env": "prod", "values": {"motd": "a\nb\n", "pool.size": 50}}]}"#,
+        );
         let yaml = write_yaml(&sent, YAML_BYTES_MAX).unwrap();
-        assert!(yaml.contains("motd: |\n") && yaml.contains("pool.size: 50\n") && !yaml.contains("\\n"), "{yaml}");
+        assert!(
+            yaml.contains("motd: |\n") && yaml.contains("pool.size: 50\n") && !yaml.contains("\\n"),
+            "{yaml}"
+        );
     }
 
     #[test]
@@ -240,7 +293,11 @@ mod tests {
                 // So many anchors that the number of aliases is no reason to refuse them.
                 let anchors: String = (0..aliases / 9).map(|at| format!("&a{at} 0, ")).collect();
                 let list = format!("{anchors}{first}{}", ", *x".repeat(aliases));
-                read_yaml("", format!("sets:\n- {{app: a, env: b, values: {{x: [{list}]}}}}\n").as_bytes(), 1)
+                read_yaml(
+                    "",
+                    format!("sets:\n- {{app: a, env: b, values: {{x: [{list}]}}}}\n").as_bytes(),
+                    1,
+                )
             };
             assert!(read(100).is_ok());
             assert_eq!(read(too_many).unwrap_err().kind(), Kind::InvalidRequest);
@@ -250,16 +307,20 @@ mod tests {
     #[test]
     fn merge_keys_are_refused() {
         let merged = "sets:\n- {app: a, env: b, values: {x: {<<: {y: 1}}}}\n";
-        assert_eq!(read_yaml("", merged.as_bytes(), 1).unwrap_err().kind(), Kind::InvalidRequest);
+        assert_eq!(
+            read_yaml("", merged.as_bytes(), 1).unwrap_err().kind(),
+            Kind::InvalidRequest
+        );
     }
 
     #[test]
     fn an_error_has_its_line() {
         let refused = |text: &str| read_yaml("shop/prod.yaml", text.as_bytes(), 1).unwrap_err();
-        let document =
-            refused("sets:\n- app: shop\n  env: prod\n  itms: {}\n").into_document(String::new(), Revision::FIRST);
+        let document = refused("sets:\n- app: shop\n  env: prod\n  itms: {}\n")
+            .into_document(String::new(), Revision::FIRST);
         assert!(
-            document.detail.starts_with("shop/prod.yaml is invalid") && document.detail.contains("itms"),
+            document.detail.starts_with("shop/prod.yaml is invalid")
+                && document.detail.contains("itms"),
             "{}",
             document.detail
         );

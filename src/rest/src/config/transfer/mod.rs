@@ -1,8 +1,8 @@
 //! Export and import of all sets in a namespace.
 //!
-//! An export has drafts and schemas. An import changes drafts only; an operator reviews and publishes them as usual.
-//! Secrets remain encrypted for their set and item in an export. After an import, members with the same key can read
-//! them.
+//! An export has drafts and schemas. An import changes drafts only; an operator reviews and
+//! publishes them as usual. Secrets remain encrypted for their set and item in an export. After an
+//! import, members with the same key can read them.
 
 pub(crate) mod archive;
 pub(crate) mod format;
@@ -72,7 +72,8 @@ pub(crate) struct TransferredSet {
     pub(crate) schema: Option<Value>,
 }
 
-/// Maximum size of the items and schemas in an export, and of the changes in the answer to an import.
+/// Maximum size of the items and schemas in an export, and of the changes in the answer to an
+/// import.
 pub(crate) const EXPORT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Memory in bytes that the same may need when their JSON is parsed.
@@ -145,7 +146,8 @@ impl AnswerSize {
 
     /// Adds a whole set. Returns the bytes of this set.
     fn add_set(&mut self, content: &Content) -> usize {
-        let (before, schema) = (self.bytes, content.schema.as_deref().unwrap_or_default());
+        let before = self.bytes;
+        let schema = content.schema.as_deref().unwrap_or_default();
         self.add_items(&content.items);
         self.bytes += schema.len();
         self.memory += SET_BYTES + json_memory(schema.as_bytes());
@@ -155,7 +157,10 @@ impl AnswerSize {
     /// Adds the old and the new values of the items that differ.
     fn add_changes(&mut self, before: &Items, after: &Items) {
         for (one, other) in [(before, after), (after, before)] {
-            self.add_items(one.iter().filter(|(key, item)| other.get(*key) != Some(*item)));
+            self.add_items(
+                one.iter()
+                    .filter(|(key, item)| other.get(*key) != Some(*item)),
+            );
         }
     }
 
@@ -168,8 +173,16 @@ impl From<&Item> for TransferredItem {
     fn from(item: &Item) -> Self {
         let content_type = item.content_type.clone();
         match std::str::from_utf8(&item.value) {
-            Ok(text) => Self { value: text.to_owned(), base64: false, content_type },
-            Err(_) => Self { value: STANDARD.encode(&item.value), base64: true, content_type },
+            Ok(text) => Self {
+                value: text.to_owned(),
+                base64: false,
+                content_type,
+            },
+            Err(_) => Self {
+                value: STANDARD.encode(&item.value),
+                base64: true,
+                content_type,
+            },
         }
     }
 }
@@ -177,13 +190,24 @@ impl From<&Item> for TransferredItem {
 impl TransferredSet {
     /// The draft of `set`, with its schema.
     fn of(set: ConfigSet, content: &Content) -> Result<Self, Problem> {
-        let (plain_items, others): (Vec<_>, Vec<_>) = content.items.iter().partition(|(_, item)| is_plain(item));
+        let (plain_items, others): (Vec<_>, Vec<_>) =
+            content.items.iter().partition(|(_, item)| is_plain(item));
         Ok(Self {
             app: set.app,
             env: set.env,
-            values: plain_items.into_iter().map(|(key, item)| (key.clone(), plain(item))).collect(),
-            items: others.into_iter().map(|(key, item)| (key.clone(), item.into())).collect(),
-            schema: content.schema.as_ref().map(|text| schema::read(text.as_bytes())).transpose()?,
+            values: plain_items
+                .into_iter()
+                .map(|(key, item)| (key.clone(), plain(item)))
+                .collect(),
+            items: others
+                .into_iter()
+                .map(|(key, item)| (key.clone(), item.into()))
+                .collect(),
+            schema: content
+                .schema
+                .as_ref()
+                .map(|text| schema::read(text.as_bytes()))
+                .transpose()?,
         })
     }
 
@@ -199,7 +223,9 @@ impl TransferredSet {
         }
         for (key, item) in &self.items {
             if items.insert(key.clone(), item.item(key)?).is_some() {
-                return Err(Problem::invalid(format!("{key} is both in \"values\" and in \"items\"")));
+                return Err(Problem::invalid(format!(
+                    "{key} is both in \"values\" and in \"items\""
+                )));
             }
         }
         Ok(items)
@@ -211,14 +237,19 @@ impl TransferredItem {
     fn item(&self, key: &str) -> Result<Item, Problem> {
         let value = if self.base64 {
             let decoded = STANDARD.decode(&self.value);
-            decoded.map_err(|_| Problem::invalid(format!("the value of {key} is not valid base64")))?.into()
+            decoded
+                .map_err(|_| Problem::invalid(format!("the value of {key} is not valid base64")))?
+                .into()
         } else {
             Bytes::from(self.value.clone())
         };
         if let Some(content_type) = &self.content_type {
             check_content_type(content_type)?;
         }
-        Ok(Item { value, content_type: self.content_type.clone() })
+        Ok(Item {
+            value,
+            content_type: self.content_type.clone(),
+        })
     }
 }
 
@@ -246,7 +277,8 @@ pub(crate) async fn export(
     mut query: Query,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let (app, env) = (query.text("app")?, query.text("env")?);
+    let app = query.text("app")?;
+    let env = query.text("env")?;
     query.finish()?;
     check_namespace(&namespace)?;
     let mut folder = all_sets(&namespace);
@@ -256,11 +288,14 @@ pub(crate) async fn export(
         folder = format!("{folder}{app}/");
     }
     let mut range = KeyRange::prefix(folder.into());
-    let (mut transfer, mut total) = (Transfer::default(), AnswerSize::default());
+    let mut transfer = Transfer::default();
+    let mut total = AnswerSize::default();
     let revision = loop {
         let next = next_set(&rest, &caller, &namespace, &range, Revision::ZERO).await;
         let (revision, next) = next.map_err(Problem::of_read)?;
-        let Some((set, after)) = next else { break revision };
+        let Some((set, after)) = next else {
+            break revision;
+        };
         range = range.rest_from(after);
         if let Some(set) = set.filter(|set| env.as_ref().is_none_or(|env| *env == set.env)) {
             let Draft { content, .. } = Draft::read(&rest, &caller, &set).await?;
@@ -271,19 +306,26 @@ pub(crate) async fn export(
                 return Err(Problem::new(Kind::ConfigTooLarge, detail));
             }
             let convert = || TransferredSet::of(set, &content);
-            transfer.sets.push(rest.rendering.run(&namespace, set_bytes, convert).await?);
+            transfer
+                .sets
+                .push(rest.rendering.run(&namespace, set_bytes, convert).await?);
         }
         // One set can take many milliseconds.
         yield_now().await;
     };
-    let (format, now_ms) = (Format::accepted(&headers), rest.handle.wall_clock_ms());
-    rest.jobs.run(&namespace, move || format.answer(transfer, revision, now_ms)).await?
+    let format = Format::accepted(&headers);
+    let now_ms = rest.handle.wall_clock_ms();
+    rest.jobs
+        .run(&namespace, move || {
+            format.answer(transfer, revision, now_ms)
+        })
+        .await?
 }
 
 /// Imports drafts. Each set changes in one revision: all its changes or none. Nothing is published.
 ///
-/// A repetition under the same `Idempotency-Key` skips the sets that were imported before, and reports no changes for
-/// them.
+/// A repetition under the same `Idempotency-Key` skips the sets that were imported before, and
+/// reports no changes for them.
 #[utoipa::path(
     post,
     path = "/configs:import",
@@ -313,33 +355,63 @@ pub(crate) async fn import(
     mut query: Query,
     Idempotent(rest, incoming): Idempotent<ImportBody>,
 ) -> Result<Response, Problem> {
-    let mode = query.choice("mode", &[("merge", Mode::Merge), ("replace", Mode::Replace)])?.unwrap_or(Mode::Merge);
-    let is_dry = query.choice("dry_run", &[("true", true), ("false", false)])?.unwrap_or(false);
+    let mode = query
+        .choice(
+            "mode",
+            &[("merge", Mode::Merge), ("replace", Mode::Replace)],
+        )?
+        .unwrap_or(Mode::Merge);
+    let is_dry = query
+        .choice("dry_run", &[("true", true), ("false", false)])?
+        .unwrap_or(false);
     query.finish()?;
     check_namespace(&namespace)?;
     // Checks the permission before parsing, which takes time.
-    let (right, all) = (if is_dry { Right::Read } else { Right::Edit }, KeyRange::prefix(all_sets(&namespace).into()));
+    let right = if is_dry { Right::Read } else { Right::Edit };
+    let all = KeyRange::prefix(all_sets(&namespace).into());
     let auth = rest.handle.auth();
-    auth.with_catch_up(&caller, || auth.permit_some(&caller, right, &all)).await.map_err(Problem::of_read)?;
+    auth.with_catch_up(&caller, || auth.permit_some(&caller, right, &all))
+        .await
+        .map_err(Problem::of_read)?;
     let request = rest.jobs.run(&namespace, move || incoming.read()).await??;
     // Checks all sets before writing any.
-    let (mut checked, mut names) = (Vec::with_capacity(request.sets.len()), BTreeSet::new());
+    let mut checked = Vec::with_capacity(request.sets.len());
+    let mut names = BTreeSet::new();
     for set in &request.sets {
         if !names.insert((&set.app, &set.env)) {
-            return Err(Problem::invalid(format!("{}/{} appears twice", set.app, set.env)));
+            return Err(Problem::invalid(format!(
+                "{}/{} appears twice",
+                set.app, set.env
+            )));
         }
         let set = CheckedSet::of(&rest, &namespace, set).await?;
         let own = KeyRange::prefix(set.set.prefix());
-        auth.with_catch_up(&caller, || auth.permit_some(&caller, right, &own)).await.map_err(Problem::of_read)?;
+        auth.with_catch_up(&caller, || auth.permit_some(&caller, right, &own))
+            .await
+            .map_err(Problem::of_read)?;
         checked.push(set);
         yield_now().await;
     }
-    let (mut sets, mut total) = (Vec::with_capacity(checked.len()), AnswerSize::default());
+    let mut sets = Vec::with_capacity(checked.len());
+    let mut total = AnswerSize::default();
     for (at, set) in checked.into_iter().enumerate() {
-        sets.push(set.import(&rest.for_part(at), &caller, mode, is_dry, &mut total).await?);
+        sets.push(
+            set.import(&rest.for_part(at), &caller, mode, is_dry, &mut total)
+                .await?,
+        );
         yield_now().await;
     }
-    let answer = || reply(StatusCode::OK, rest.handle.revision(), [], &Imported { dry_run: is_dry, sets });
+    let answer = || {
+        reply(
+            StatusCode::OK,
+            rest.handle.revision(),
+            [],
+            &Imported {
+                dry_run: is_dry,
+                sets,
+            },
+        )
+    };
     Ok(rest.rendering.run(&namespace, total.bytes, answer).await)
 }
 
@@ -350,7 +422,11 @@ struct CheckedSet {
 }
 
 impl CheckedSet {
-    async fn of(rest: &Rest, namespace: &Namespace, incoming: &TransferredSet) -> Result<Self, Problem> {
+    async fn of(
+        rest: &Rest,
+        namespace: &Namespace,
+        incoming: &TransferredSet,
+    ) -> Result<Self, Problem> {
         let set = ConfigSet::parse(namespace.clone(), &incoming.app, &incoming.env)?;
         let mut items = Items::new();
         for (key, item) in incoming.all_items()? {
@@ -362,7 +438,10 @@ impl CheckedSet {
         if let Some(schema) = &schema {
             schema::check(rest, namespace, schema.clone().into(), None).await?;
         }
-        Ok(Self { set, content: Content { items, schema } })
+        Ok(Self {
+            set,
+            content: Content { items, schema },
+        })
     }
 
     async fn import(
@@ -374,9 +453,22 @@ impl CheckedSet {
         total: &mut AnswerSize,
     ) -> Result<ImportedSet, Problem> {
         let Self { set, mut content } = self;
-        if !is_dry && rest.handle.answered_before(caller.identity()).await.map_err(Problem::of_write)?.is_some() {
-            // An earlier request with the same idempotency key has imported this set. Edits since then remain.
-            return Ok(ImportedSet { app: set.app, env: set.env, changes: JsonPatch::new(), edited: None });
+        if !is_dry
+            && rest
+                .handle
+                .answered_before(caller.identity())
+                .await
+                .map_err(Problem::of_write)?
+                .is_some()
+        {
+            // An earlier request with the same idempotency key has imported this set. Edits since
+            // then remain.
+            return Ok(ImportedSet {
+                app: set.app,
+                env: set.env,
+                changes: JsonPatch::new(),
+                edited: None,
+            });
         }
         let present = Draft::read(rest, caller, &set).await?.content;
         let bytes = size(&present.items) + size(&content.items);
@@ -407,7 +499,10 @@ impl CheckedSet {
                 return Err(Problem::new(Kind::ConfigTooLarge, detail));
             }
             let changes = diff(&present.items, &content.items);
-            Ok::<_, Problem>((changes, present.writes_to(&content, &rest.written_by(caller))))
+            Ok::<_, Problem>((
+                changes,
+                present.writes_to(&content, &rest.written_by(caller)),
+            ))
         };
         let (changes, writes) = rest.rendering.run(&set.namespace, bytes, compare).await?;
         if writes.len() > WRITES_MAX {
@@ -421,11 +516,21 @@ impl CheckedSet {
         let edited = if is_dry || writes.is_empty() {
             None
         } else {
-            let edit = EditDraft { set: set.prefix(), writes: writes.clone(), conditions: vec![], draft: None };
+            let edit = EditDraft {
+                set: set.prefix(),
+                writes: writes.clone(),
+                conditions: vec![],
+                draft: None,
+            };
             let (revision, before) = edit_draft(rest, caller, edit).await?;
             Some(EditedDraft::of(&writes, &before, revision))
         };
-        Ok(ImportedSet { app: set.app, env: set.env, changes, edited })
+        Ok(ImportedSet {
+            app: set.app,
+            env: set.env,
+            changes,
+            edited,
+        })
     }
 }
 

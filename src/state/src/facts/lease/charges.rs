@@ -1,5 +1,6 @@
-//! The limit of leases per client. A lease counts towards the limit of its owner, until another client attaches a key to it or renews it.
-//! Otherwise that client could keep the owner's unused leases alive, and so fill the owner's limit.
+//! The limit of leases per client. A lease counts towards the limit of its owner, until another
+//! client attaches a key to it or renews it. Otherwise that client could keep the owner's unused
+//! leases alive, and so fill the owner's limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,38 +37,64 @@ impl Charges {
 impl Lease {
     /// The [client](Identity::owner) towards whose limit the lease counts.
     pub(super) fn charged_client(&self) -> &str {
-        if self.charged_to.is_empty() { Identity::owner_in(&self.owner) } else { &self.charged_to }
+        if self.charged_to.is_empty() {
+            Identity::owner_in(&self.owner)
+        } else {
+            &self.charged_to
+        }
     }
 
-    /// Whether any client's command can make a member attach this key: a notice, or the leadership of a candidate.
+    /// Whether any client's command can make a member attach this key: a notice, or the leadership
+    /// of a candidate.
     fn is_attached_by_member(&self, key: &Bytes, id: LeaseId) -> bool {
-        let has_key_below =
-            |prefix: Bytes| self.keys.range(prefix.clone()..).next().is_some_and(|key| key.starts_with(&prefix));
+        let has_key_below = |prefix: Bytes| {
+            self.keys
+                .range(prefix.clone()..)
+                .next()
+                .is_some_and(|key| key.starts_with(&prefix))
+        };
         notified_session(key, id).is_some() || candidates_for(key).is_some_and(has_key_below)
     }
 }
 
 impl LeaseTable {
-    /// Refuses to charge `added` more leases to a client beyond the limit for users other than root. The cluster has no limit.
+    /// Refuses to charge `added` more leases to a client beyond the limit for users other than
+    /// root. The cluster has no limit.
     pub(crate) fn admit_leases(&self, client: &Identity, added: usize) -> Result<(), Rejection> {
         let count = || self.charges.0.get(&*client.owner()).copied().unwrap_or(0);
         let fits = added == 0 || client.user.is_empty() || count() + added <= USER_LEASES_MAX;
-        if fits { Ok(()) } else { Err(Rejection::TooManyLeases) }
+        if fits {
+            Ok(())
+        } else {
+            Err(Rejection::TooManyLeases)
+        }
     }
 
     /// Whether a lease belongs to another client, and is not charged to `client` yet.
     pub(crate) fn needs_charge(&self, id: LeaseId, client: &Identity) -> bool {
-        let is_of_another = |lease: &Lease| lease.is_of_another(client) && lease.charged_client() != client.owner();
+        let is_of_another =
+            |lease: &Lease| lease.is_of_another(client) && lease.charged_client() != client.owner();
         !client.user.is_empty() && self.leases.get(&id).is_some_and(is_of_another)
     }
 
-    /// The leases of other clients to which `client` attaches keys with these events, unless they are already charged to it.
-    pub(crate) fn leases_to_charge(&self, events: &[Event], client: &Identity) -> BTreeSet<LeaseId> {
+    /// The leases of other clients to which `client` attaches keys with these events, unless they
+    /// are already charged to it.
+    pub(crate) fn leases_to_charge(
+        &self,
+        events: &[Event],
+        client: &Identity,
+    ) -> BTreeSet<LeaseId> {
         let is_charged = |Event { kv, .. }: &&Event| {
             let is_of_client = |lease: &Lease| !lease.is_attached_by_member(&kv.key, kv.lease);
-            self.needs_charge(kv.lease, client) && self.leases.get(&kv.lease).is_some_and(is_of_client)
+            self.needs_charge(kv.lease, client)
+                && self.leases.get(&kv.lease).is_some_and(is_of_client)
         };
-        events.iter().filter(|event| attaches_key(event)).filter(is_charged).map(|event| event.kv.lease).collect()
+        events
+            .iter()
+            .filter(|event| attaches_key(event))
+            .filter(is_charged)
+            .map(|event| event.kv.lease)
+            .collect()
     }
 
     /// Counts a lease towards the limit of this [client](Identity::owner) from now on.
