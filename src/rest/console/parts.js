@@ -1,179 +1,407 @@
-// Shared by several views: times and amounts, icons, charts, leases, headers, details.
-import { api, code, command, drawSoon, here, href, memo, page, reason, refusal, set } from './app.js';
-import { isSilent, live, now } from './api.js';
-import { h, link, quiet } from './dom.js';
-import { order, table } from './table.js';
+// Shared by several views: times and amounts, icons, charts, leases, headers,
+// details.
+import {
+  api,
+  code,
+  command,
+  drawSoon,
+  here,
+  href,
+  memo,
+  page,
+  reason,
+  refusal,
+  set,
+} from "./app.js";
+import { isSilent, live, now } from "./api.js";
+import { h, link, quiet } from "./dom.js";
+import { order, table } from "./table.js";
 
-export * from './dom.js';
-export * from './table.js';
+export * from "./dom.js";
+export * from "./table.js";
 
 // ---- Times and amounts
 
-export const seconds = duration => parseFloat(duration);
+export const seconds = (duration) => parseFloat(duration);
 
-const units = [['d', 86400], ['h', 3600], ['min', 60], ['s', 1]];
+const units = [
+  ["d", 86400],
+  ["h", 3600],
+  ["min", 60],
+  ["s", 1],
+];
 export function span(ms) {
   const length = Math.max(0, Math.round(ms / 1000));
   const at = units.findIndex(([, size]) => length >= size);
-  if (at < 0) return '0 s';
-  const [name, size] = units[at], next = units[at + 1];
-  const rest = next && at < 2 && length < size * 10 ? Math.floor(length % size / next[1]) : 0;
-  return `${Math.floor(length / size)} ${name}${rest ? ` ${rest} ${next[0]}` : ''}`;
+  if (at < 0) return "0 s";
+  const [name, size] = units[at],
+    next = units[at + 1];
+  const rest =
+    next && at < 2 && length < size * 10
+      ? Math.floor((length % size) / next[1])
+      : 0;
+  return `${Math.floor(length / size)} ${name}${rest ? ` ${rest} ${next[0]}` : ""}`;
 }
-export const lasting = duration => span(seconds(duration) * 1000);
-const time = (at, after) => h('time', { datetime: at, title: new Date(at).toLocaleString() }, span(now() - new Date(at)), after);
+export const lasting = (duration) => span(seconds(duration) * 1000);
+const time = (at, after) =>
+  h(
+    "time",
+    { datetime: at, title: new Date(at).toLocaleString() },
+    span(now() - new Date(at)),
+    after,
+  );
 export const since = (at, before) => at && [before, time(at)];
-export const ago = at => at && time(at, ' ago');
-export const clock = at => new Date(at).toLocaleTimeString('en-GB');
-export const count = number => Number(number).toLocaleString('en');
-export const many = (number, one, more = `${one}s`) => `${count(number)} ${number === 1 ? one : more}`;
+export const ago = (at) => at && time(at, " ago");
+export const clock = (at) => new Date(at).toLocaleTimeString("en-GB");
+export const count = (number) => Number(number).toLocaleString("en");
+export const many = (number, one, more = `${one}s`) =>
+  `${count(number)} ${number === 1 ? one : more}`;
 export function bytes(number) {
-  const at = Math.min(4, Math.floor(Math.log2(number || 1) / 10)), size = number / 1024 ** at;
-  return `${size.toFixed(at && size < 10 ? 1 : 0)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][at]}`;
+  const at = Math.min(4, Math.floor(Math.log2(number || 1) / 10)),
+    size = number / 1024 ** at;
+  return `${size.toFixed(at && size < 10 ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB"][at]}`;
 }
-const plain = value => typeof value === 'object' ? JSON.stringify(value) : value;
-export const meta = about => Object.entries(about ?? {}).map(([name, value]) => `${name}: ${plain(value)}`).join(', ');
+const plain = (value) =>
+  typeof value === "object" ? JSON.stringify(value) : value;
+export const meta = (about) =>
+  Object.entries(about ?? {})
+    .map(([name, value]) => `${name}: ${plain(value)}`)
+    .join(", ");
 
 // Formats JSON for people: a short list or object stays on one line.
-export const pretty = value => JSON.stringify(value, null, 2).replace(/[[{]\n[^[\]{}]{1,50}[\]}]/g, part => part.replace(/\s*\n\s*/g, ' '));
+export const pretty = (value) =>
+  JSON.stringify(value, null, 2).replace(/[[{]\n[^[\]{}]{1,50}[\]}]/g, (part) =>
+    part.replace(/\s*\n\s*/g, " "),
+  );
 
 // Dims the folders in a name, because its last part identifies it.
 export function name(text) {
-  const at = text.lastIndexOf('/') + 1;
-  return h('span.name', { title: text }, at > 0 && h('span.folder', text.slice(0, at)), text.slice(at));
+  const at = text.lastIndexOf("/") + 1;
+  return h(
+    "span.name",
+    { title: text },
+    at > 0 && h("span.folder", text.slice(0, at)),
+    text.slice(at),
+  );
 }
 
 // The name of a kind of resource.
-const names = { kv: 'Key', configs: 'Configuration', 'rw-locks': 'Read-write lock' };
-export const called = kind => names[kind] ?? (kind[0].toUpperCase() + kind.slice(1)).replace(/(?<=ch)es$|s$/, '').replace('-', ' ');
+const names = {
+  kv: "Key",
+  configs: "Configuration",
+  "rw-locks": "Read-write lock",
+};
+export const called = (kind) =>
+  names[kind] ??
+  (kind[0].toUpperCase() + kind.slice(1))
+    .replace(/(?<=ch)es$|s$/, "")
+    .replace("-", " ");
 
 // The name of a session, or its id if it has none.
-export const person = ({ name, session }) => name ?? h('code', session);
-export const participant = row => link(href('sessions', [row.session]), person(row));
+export const person = ({ name, session }) => name ?? h("code", session);
+export const participant = (row) =>
+  link(href("sessions", [row.session]), person(row));
 
 // ---- Drawings
 
 const paths = {
-  overview: 'M2 12a6 6 0 0 1 12 0M8 12l2.5-3.5',
-  locks: 'M5 7.5V5.2a3 3 0 0 1 6 0v2.3M3.5 7.5h9v6h-9z',
-  elections: 'M2.5 12.5h11l.8-7.5L11 7.6 8 3 5 7.6 1.7 5z',
-  sessions: 'M1.5 8.5h3l2-5 3 9 2-4h3',
-  queues: 'M3 3.5h10v3H3zM3 9.5h10v3H3z',
-  configuration: 'M2 4.5h7M12 4.5h2M2 11.5h2M7 11.5h7M10.5 3v3M5.5 10v3',
-  flags: 'M3.5 14V2.5h9l-2.2 3 2.2 3h-9',
-  keys: 'M2 4h4.2l1.3 1.5H14v7H2z',
-  access: 'M8 8a2.7 2.7 0 1 0 0-5.4A2.7 2.7 0 0 0 8 8zM3 13.7c.5-2.3 2.5-3.6 5-3.6s4.5 1.3 5 3.6',
-  reference: 'M5.5 4.5 2 8l3.5 3.5M10.5 4.5 14 8l-3.5 3.5M9 3 7 13',
-  search: 'M7 11.5a4.5 4.5 0 1 0 0-9 4.5 4.5 0 0 0 0 9zM10.3 10.3 14 14',
-  menu: 'M2.5 4.5h11M2.5 8h11M2.5 11.5h11',
-  close: 'm4 4 8 8M12 4l-8 8',
-  more: 'M6 3.5 10.5 8 6 12.5',
+  overview: "M2 12a6 6 0 0 1 12 0M8 12l2.5-3.5",
+  locks: "M5 7.5V5.2a3 3 0 0 1 6 0v2.3M3.5 7.5h9v6h-9z",
+  elections: "M2.5 12.5h11l.8-7.5L11 7.6 8 3 5 7.6 1.7 5z",
+  sessions: "M1.5 8.5h3l2-5 3 9 2-4h3",
+  queues: "M3 3.5h10v3H3zM3 9.5h10v3H3z",
+  configuration: "M2 4.5h7M12 4.5h2M2 11.5h2M7 11.5h7M10.5 3v3M5.5 10v3",
+  flags: "M3.5 14V2.5h9l-2.2 3 2.2 3h-9",
+  keys: "M2 4h4.2l1.3 1.5H14v7H2z",
+  access:
+    "M8 8a2.7 2.7 0 1 0 0-5.4A2.7 2.7 0 0 0 8 8zM3 13.7c.5-2.3 2.5-3.6 5-3.6s4.5 1.3 5 3.6",
+  reference: "M5.5 4.5 2 8l3.5 3.5M10.5 4.5 14 8l-3.5 3.5M9 3 7 13",
+  search: "M7 11.5a4.5 4.5 0 1 0 0-9 4.5 4.5 0 0 0 0 9zM10.3 10.3 14 14",
+  menu: "M2.5 4.5h11M2.5 8h11M2.5 11.5h11",
+  close: "m4 4 8 8M12 4l-8 8",
+  more: "M6 3.5 10.5 8 6 12.5",
 };
-export const icon = id => h('svg.icon', { viewBox: '0 0 16 16', 'aria-hidden': 'true' }, h('path', { d: paths[id] }));
+export const icon = (id) =>
+  h(
+    "svg.icon",
+    { viewBox: "0 0 16 16", "aria-hidden": "true" },
+    h("path", { d: paths[id] }),
+  );
 
-// The members as seats of an assembly: present, leading or missing. The logo shows the health of the cluster.
+// The members as seats of an assembly: present, leading or missing. The logo
+// shows the health of the cluster.
 export function seats(members, size = 20) {
-  const all = members ? order(members, ({ name }) => name) : Array(3).fill({ role: 'learner' });
-  const isLarge = size > 40, isAlone = all.length === 1, radius = isAlone ? 0 : 40, dot = isAlone ? 26 : Math.min(16, 62 / all.length + 1);
-  return h('svg.seats', { viewBox: isAlone ? '22 20 76 76' : '0 0 120 76', width: isAlone ? size : size * 1.58, height: size, 'aria-hidden': 'true' },
-    isLarge && !isAlone && h('path.bench', { d: `M${60 - radius} 58a${radius} ${radius} 0 0 1 ${2 * radius} 0` }),
+  const all = members
+    ? order(members, ({ name }) => name)
+    : Array(3).fill({ role: "learner" });
+  const isLarge = size > 40,
+    isAlone = all.length === 1,
+    radius = isAlone ? 0 : 40,
+    dot = isAlone ? 26 : Math.min(16, 62 / all.length + 1);
+  return h(
+    "svg.seats",
+    {
+      viewBox: isAlone ? "22 20 76 76" : "0 0 120 76",
+      width: isAlone ? size : size * 1.58,
+      height: size,
+      "aria-hidden": "true",
+    },
+    isLarge &&
+      !isAlone &&
+      h("path.bench", {
+        d: `M${60 - radius} 58a${radius} ${radius} 0 0 1 ${2 * radius} 0`,
+      }),
     all.map((member, at) => {
       const angle = Math.PI * (1 - at / (all.length - 1 || 1));
-      const [x, y] = [60 + radius * Math.cos(angle), 58 - radius * Math.sin(angle)];
-      const kind = member.answers === false ? 'away' : ['learner', 'spare'].includes(member.role) ? 'learner' : 'there';
-      return h('g', { class: kind },
-        (isLarge || isAlone) && member.role === 'leader' && h('circle.leads', { cx: x, cy: y, r: dot + 3.5 }),
-        h('circle', { cx: x, cy: y, r: dot }),
-        isLarge && h('text', { x, y: y + 3.5 }, (member.name || '?').split('.')[0].split('-').at(-1).slice(-4)));
-    }));
+      const [x, y] = [
+        60 + radius * Math.cos(angle),
+        58 - radius * Math.sin(angle),
+      ];
+      const kind =
+        member.answers === false
+          ? "away"
+          : ["learner", "spare"].includes(member.role)
+            ? "learner"
+            : "there";
+      return h(
+        "g",
+        { class: kind },
+        (isLarge || isAlone) &&
+          member.role === "leader" &&
+          h("circle.leads", { cx: x, cy: y, r: dot + 3.5 }),
+        h("circle", { cx: x, cy: y, r: dot }),
+        isLarge &&
+          h(
+            "text",
+            { x, y: y + 3.5 },
+            (member.name || "?").split(".")[0].split("-").at(-1).slice(-4),
+          ),
+      );
+    }),
+  );
 }
 
 export function spark(values, at, kind) {
-  const tall = 44, top = Math.max(...values) || 1, step = 300 / (values.length - 1);
-  const points = values.map((value, index) => `${(index * step).toFixed(1)} ${(tall - 2 - value / top * (tall - 6)).toFixed(1)}`);
-  return h('svg.spark', { class: kind, viewBox: `0 0 300 ${tall}`, preserveAspectRatio: 'none', 'aria-hidden': 'true' },
-    h('path.area', { d: `M0 ${tall}L${points.join('L')}L300 ${tall}z` }),
-    h('path', { d: `M${points.join('L')}` }),
-    at !== undefined && h('path.at', { d: `M${at * step} 0V${tall}` }));
+  const tall = 44,
+    top = Math.max(...values) || 1,
+    step = 300 / (values.length - 1);
+  const points = values.map(
+    (value, index) =>
+      `${(index * step).toFixed(1)} ${(tall - 2 - (value / top) * (tall - 6)).toFixed(1)}`,
+  );
+  return h(
+    "svg.spark",
+    {
+      class: kind,
+      viewBox: `0 0 300 ${tall}`,
+      preserveAspectRatio: "none",
+      "aria-hidden": "true",
+    },
+    h("path.area", { d: `M0 ${tall}L${points.join("L")}L300 ${tall}z` }),
+    h("path", { d: `M${points.join("L")}` }),
+    at !== undefined && h("path.at", { d: `M${at * step} 0V${tall}` }),
+  );
 }
 
 export function bar(share, kind) {
-  return h('span.bar', { class: kind }, h('i', { style: { width: `${Math.min(100, Math.max(0, share * 100))}%` } }));
+  return h(
+    "span.bar",
+    { class: kind },
+    h("i", { style: { width: `${Math.min(100, Math.max(0, share * 100))}%` } }),
+  );
 }
-export const tag = (text, kind) => h('span.tag', { class: kind }, text);
+export const tag = (text, kind) => h("span.tag", { class: kind }, text);
 
 // ---- Leases. One request covers all sessions on the screen.
 
-const IDS_MAX = 100, LEASES_MS = 4000;
+const IDS_MAX = 100,
+  LEASES_MS = 4000;
 const asked = new Set();
 let leases = new Map();
 export function askLeases() {
   const ids = [...asked].sort().slice(0, IDS_MAX);
   asked.clear();
   if (!ids.length) return;
-  const source = live(api(`sessions?ids=${ids.join(',')}`), LEASES_MS);
+  const source = live(api(`sessions?ids=${ids.join(",")}`), LEASES_MS);
   if (!source.value || source.at === source.seen) return;
   source.seen = source.at;
-  const found = source.value.items.map(item => [item.id, { ttl: seconds(item.ttl), left: seconds(item.expires_in), at: source.at }]);
-  leases = new Map([...[...leases].filter(([id]) => !ids.includes(id)).slice(-IDS_MAX), ...ids.map(id => [id, {}]), ...found]);
+  const found = source.value.items.map((item) => [
+    item.id,
+    { ttl: seconds(item.ttl), left: seconds(item.expires_in), at: source.at },
+  ]);
+  leases = new Map([
+    ...[...leases].filter(([id]) => !ids.includes(id)).slice(-IDS_MAX),
+    ...ids.map((id) => [id, {}]),
+    ...found,
+  ]);
   drawSoon();
 }
 
 export function timeLeft(session) {
   asked.add(session);
   const lease = leases.get(session);
-  if (isNaN(lease?.left)) return quiet(lease ? '–' : '…');
-  const left = lease.left - (now() - lease.at) / 1000, isLate = left < lease.ttl / 3;
+  if (isNaN(lease?.left)) return quiet(lease ? "–" : "…");
+  const left = lease.left - (now() - lease.at) / 1000,
+    isLate = left < lease.ttl / 3;
   const title = `Expires in ${lasting(left)} unless renewed. TTL ${lasting(lease.ttl)}.`;
-  return h('span.left', { class: isLate && 'warn', title }, bar(left / lease.ttl, isLate && 'warn'), lasting(left));
+  return h(
+    "span.left",
+    { class: isLate && "warn", title },
+    bar(left / lease.ttl, isLate && "warn"),
+    lasting(left),
+  );
 }
 
 // ---- Headers and empty states
 
 export function search(placeholder) {
-  const oninput = event => set({ q: event.target.value });
-  return h('label.search', icon('search'),
-    h('input', { type: 'search', placeholder, 'aria-label': placeholder, value: page.params.q ?? '', oninput }), h('kbd', '/'));
+  const oninput = (event) => set({ q: event.target.value });
+  return h(
+    "label.search",
+    icon("search"),
+    h("input", {
+      type: "search",
+      placeholder,
+      "aria-label": placeholder,
+      value: page.params.q ?? "",
+      oninput,
+    }),
+    h("kbd", "/"),
+  );
 }
 
-export const head = (title, ...more) => h('header.head', h('h1', title), h('span.where', page.ns), more);
+export const head = (title, ...more) =>
+  h("header.head", h("h1", title), h("span.where", page.ns), more);
 
 export const matches = (...texts) => {
-  const words = (page.params.q ?? '').toLowerCase().split(/\s+/).filter(Boolean);
-  return words.every(word => texts.some(text => text?.toLowerCase().includes(word)));
+  const words = (page.params.q ?? "")
+    .toLowerCase()
+    .split(/\s+/)
+    .filter(Boolean);
+  return words.every((word) =>
+    texts.some((text) => text?.toLowerCase().includes(word)),
+  );
 };
 
 // The placeholder for a list that is loading, refused or empty.
 export function missing(source, empty) {
   const { value, error } = source;
-  if (value) return h('div.empty', empty);
-  if (!error || error.status === 401) return h('div.empty.loading', { role: 'status' }, 'Loading…');
-  return h('div.empty', h('h2', error.status === 403 ? 'No access' : error.title ?? 'The request was refused'), refusal(error, 'see this'));
+  if (value) return h("div.empty", empty);
+  if (!error || error.status === 401)
+    return h("div.empty.loading", { role: "status" }, "Loading…");
+  return h(
+    "div.empty",
+    h(
+      "h2",
+      error.status === 403
+        ? "No access"
+        : (error.title ?? "The request was refused"),
+    ),
+    refusal(error, "see this"),
+  );
 }
 
 // The items whose `words` match the filter. Items without words are left out.
-export const found = (id, items, words) => memo(`found ${id}`, [items], () => items.filter(item => words(item) && matches(...words(item))));
+export const found = (id, items, words) =>
+  memo(`found ${id}`, [items], () =>
+    items.filter((item) => words(item) && matches(...words(item))),
+  );
 
-// A view with a list: title and filter, `tools` beside them, `above` the table, and `empty` as its placeholder.
-export function listing({ title, source, words, rows = found(title, source.items, words), filter, tools, above, empty, key = row => row.id ?? row.name, ...rest }) {
-  const { value, error } = source, address = row => here({}, [key(row)]);
-  return h('section.list', { key: title },
-    head(title, h('span.count', value && count(rows.length)), search(filter), tools), above,
-    value && error && error.status !== 401 && !isSilent() && h('p.note.warn', { role: 'status' }, `As of ${clock(source.at)}. ${reason(error)}`),
-    value?.next_page_token && h('p.note.quiet', `The first ${count(value.items.length)} are shown. The search (Ctrl K) finds the others.`),
-    tableOf(source, empty, { id: title, rows, selected: page.parts[0], key, address, ...rest }));
+// A view with a list: title and filter, `tools` beside them, `above` the table,
+// and `empty` as its placeholder.
+export function listing({
+  title,
+  source,
+  words,
+  rows = found(title, source.items, words),
+  filter,
+  tools,
+  above,
+  empty,
+  key = (row) => row.id ?? row.name,
+  ...rest
+}) {
+  const { value, error } = source,
+    address = (row) => here({}, [key(row)]);
+  return h(
+    "section.list",
+    { key: title },
+    head(
+      title,
+      h("span.count", value && count(rows.length)),
+      search(filter),
+      tools,
+    ),
+    above,
+    value &&
+      error &&
+      error.status !== 401 &&
+      !isSilent() &&
+      h(
+        "p.note.warn",
+        { role: "status" },
+        `As of ${clock(source.at)}. ${reason(error)}`,
+      ),
+    value?.next_page_token &&
+      h(
+        "p.note.quiet",
+        `The first ${count(value.items.length)} are shown. The search (Ctrl K) finds the others.`,
+      ),
+    tableOf(source, empty, {
+      id: title,
+      rows,
+      selected: page.parts[0],
+      key,
+      address,
+      ...rest,
+    }),
+  );
 }
 export const tableOf = (source, empty, options) =>
-  options.rows.length ? table(options) : missing(source, page.params.q ? 'Nothing matches the filter.' : empty);
-export const teach = (what, text, ...request) => [h('h2', `No ${what} in ${page.ns}`), h('p', text), code(command(...request))];
+  options.rows.length
+    ? table(options)
+    : missing(source, page.params.q ? "Nothing matches the filter." : empty);
+export const teach = (what, text, ...request) => [
+  h("h2", `No ${what} in ${page.ns}`),
+  h("p", text),
+  code(command(...request)),
+];
 
 // Details appear beside the list, or replace it on a phone.
-export const panel = (title, ...content) => h('aside.panel', { 'aria-label': 'Details', key: `panel ${page.parts.join('/')}` },
-  h('header', title, h('a.plain', { href: here({}, page.parts.slice(0, -1)), 'aria-label': 'Close' }, icon('close'))), content);
+export const panel = (title, ...content) =>
+  h(
+    "aside.panel",
+    { "aria-label": "Details", key: `panel ${page.parts.join("/")}` },
+    h(
+      "header",
+      title,
+      h(
+        "a.plain",
+        { href: here({}, page.parts.slice(0, -1)), "aria-label": "Close" },
+        icon("close"),
+      ),
+    ),
+    content,
+  );
 
 // The placeholder for details that are loading, refused or gone.
-export const absent = (title, { error }, gone) => panel(title, h('p', error?.status === 404 && gone || (error && error.status !== 401 ? reason(error, 'see this') : 'Loading…')));
+export const absent = (title, { error }, gone) =>
+  panel(
+    title,
+    h(
+      "p",
+      (error?.status === 404 && gone) ||
+        (error && error.status !== 401
+          ? reason(error, "see this")
+          : "Loading…"),
+    ),
+  );
 
 // A list of terms and values. It leaves out unknown values.
-export const facts = known => h('dl', Object.entries(known).filter(([, fact]) => fact || fact === 0)
-  .map(([term, fact]) => h('div', h('dt', term), h('dd', fact))));
+export const facts = (known) =>
+  h(
+    "dl",
+    Object.entries(known)
+      .filter(([, fact]) => fact || fact === 0)
+      .map(([term, fact]) => h("div", h("dt", term), h("dd", fact))),
+  );

@@ -1,35 +1,100 @@
 // The clients of a configuration: the release and the last error of each.
-import { here, live, memo } from '../app.js';
-import { ago, count, found, h, meta, named, order, quiet, search, tableOf, teach } from '../parts.js';
-import { path } from './items.js';
+import { here, live, memo } from "../app.js";
+import {
+  ago,
+  count,
+  found,
+  h,
+  meta,
+  named,
+  order,
+  quiet,
+  search,
+  tableOf,
+  teach,
+} from "../parts.js";
+import { path } from "./items.js";
 
 const columns = [
-  named('Client', 1, row => row.name, outcome),
-  { head: 'Release', width: '5rem', sort: row => row.version, cell: row => h('span', { class: row.status !== 'applied' && 'bad' }, row.version) },
-  { head: 'Result', width: 2, from: 640, cell: outcome },
-  { head: 'Labels', width: 1, from: 900, cell: row => quiet(meta(row.labels)) },
-  { head: 'Since', width: '8rem', from: 760, sort: row => row.since, cell: row => ago(row.since) },
+  named("Client", 1, (row) => row.name, outcome),
+  {
+    head: "Release",
+    width: "5rem",
+    sort: (row) => row.version,
+    cell: (row) =>
+      h("span", { class: row.status !== "applied" && "bad" }, row.version),
+  },
+  { head: "Result", width: 2, from: 640, cell: outcome },
+  {
+    head: "Labels",
+    width: 1,
+    from: 900,
+    cell: (row) => quiet(meta(row.labels)),
+  },
+  {
+    head: "Since",
+    width: "8rem",
+    from: 760,
+    sort: (row) => row.since,
+    cell: (row) => ago(row.since),
+  },
 ];
 
 function outcome({ status, error, expected }) {
-  if (status !== 'applied') return h('span.bad', { title: error }, error ?? status);
-  return expected ? h('span.warn', `should run ${expected} by now`) : quiet('applied');
+  if (status !== "applied")
+    return h("span.bad", { title: error }, error ?? status);
+  return expected
+    ? h("span.warn", `should run ${expected} by now`)
+    : quiet("applied");
 }
 
 export function clients({ app, env }) {
-  const source = live(path(app, env, '/clients?limit=1000')), { counts = {} } = source.value ?? {};
-  const all = memo('clients', [source.items], () => order(source.items, row => row.name));
-  const rows = found('clients', all, row => [row.name, row.status, row.error, meta(row.labels), String(row.version), row.expected && 'behind']);
-  const shares = Object.entries(counts).reverse().flatMap(([version, said]) => Object.entries(said).map(([status, number]) => share(version, status, number)));
-  const empty = teach('reports of clients', 'Clients that report on a release appear here, and rollouts advance by their reports:',
-    'PUT', path(app, env, '/clients/web-1'), { session: 'SESSION', version: 1, status: 'applied' });
-  return h('div', shares.length > 0 && h('div.shares', shares),
-    h('div.tools', search('Name, label, failed, behind')),
-    tableOf(source, empty, { id: `Clients of ${app}/${env}`, rows, columns }));
+  const source = live(path(app, env, "/clients?limit=1000")),
+    { counts = {} } = source.value ?? {};
+  const all = memo("clients", [source.items], () =>
+    order(source.items, (row) => row.name),
+  );
+  const rows = found("clients", all, (row) => [
+    row.name,
+    row.status,
+    row.error,
+    meta(row.labels),
+    String(row.version),
+    row.expected && "behind",
+  ]);
+  const shares = Object.entries(counts)
+    .reverse()
+    .flatMap(([version, said]) =>
+      Object.entries(said).map(([status, number]) =>
+        share(version, status, number),
+      ),
+    );
+  const empty = teach(
+    "reports of clients",
+    "Clients that report on a release appear here, and rollouts advance by their reports:",
+    "PUT",
+    path(app, env, "/clients/web-1"),
+    { session: "SESSION", version: 1, status: "applied" },
+  );
+  return h(
+    "div",
+    shares.length > 0 && h("div.shares", shares),
+    h("div.tools", search("Name, label, failed, behind")),
+    tableOf(source, empty, { id: `Clients of ${app}/${env}`, rows, columns }),
+  );
 }
 
 function share(version, status, number) {
-  const isApplied = status === 'applied', q = isApplied ? version : `${status} ${version}`;
-  return h('a', { href: here({ q }), style: { 'flex-grow': number }, class: !isApplied && 'bad' },
-    h('b', count(number)), isApplied ? `on release ${version}` : `${status} on release ${version}`);
+  const isApplied = status === "applied",
+    q = isApplied ? version : `${status} ${version}`;
+  return h(
+    "a",
+    {
+      href: here({ q }),
+      style: { "flex-grow": number },
+      class: !isApplied && "bad",
+    },
+    h("b", count(number)),
+    isApplied ? `on release ${version}` : `${status} on release ${version}`,
+  );
 }

@@ -1,97 +1,267 @@
-// Configuration: the live release, the changes of the draft, and the progress of a rollout.
-import { api, bind, change, check, confirm, enc, here, href, live, match, memo, once, page, reason } from '../app.js';
+// Configuration: the live release, the changes of the draft, and the progress
+// of a rollout.
 import {
-  ago, bar, button, facts, field, found, h, head, listing, many, missing, named, panel, pretty, quiet, risky, search, tableOf, tag, teach,
-} from '../parts.js';
-import { typing } from '../typing.js';
-import { clients } from './clients.js';
-import { compare, difference, keyOf, path, states, text, underway } from './items.js';
-import { publish } from './publishing.js';
-import { releases } from './releases.js';
-import { strip } from './rollout.js';
-import { isFlag, sentence } from './rules.js';
+  api,
+  bind,
+  change,
+  check,
+  confirm,
+  enc,
+  here,
+  href,
+  live,
+  match,
+  memo,
+  once,
+  page,
+  reason,
+} from "../app.js";
+import {
+  ago,
+  bar,
+  button,
+  facts,
+  field,
+  found,
+  h,
+  head,
+  listing,
+  many,
+  missing,
+  named,
+  panel,
+  pretty,
+  quiet,
+  risky,
+  search,
+  tableOf,
+  tag,
+  teach,
+} from "../parts.js";
+import { typing } from "../typing.js";
+import { clients } from "./clients.js";
+import {
+  compare,
+  difference,
+  keyOf,
+  path,
+  states,
+  text,
+  underway,
+} from "./items.js";
+import { publish } from "./publishing.js";
+import { releases } from "./releases.js";
+import { strip } from "./rollout.js";
+import { isFlag, sentence } from "./rules.js";
 
-export const title = 'Configuration';
+export const title = "Configuration";
 
-const both = set => `${set.app}/${set.env}`;
+const both = (set) => `${set.app}/${set.env}`;
 
 // ---- All sets
 
 const sets = [
-  { head: 'Set', width: 1, sort: both, cell: set => h('span.name', h('span.folder', `${set.app}/`), set.env), small: standing },
-  { head: 'Live', width: '3rem', from: 640, cell: ({ live }) => h('b', live?.version) },
-  { head: 'Message', width: 1.5, from: 640, cell: ({ live }) => live ? live.message : quiet('not released yet') },
-  { head: 'Since', width: '8rem', from: 860, sort: ({ live }) => live?.released_at, cell: ({ live }) => ago(live?.released_at) },
-  { head: 'By', width: '7rem', from: 1000, cell: ({ live }) => live?.author },
-  { head: 'State', width: 1, from: 640, cell: standing },
+  {
+    head: "Set",
+    width: 1,
+    sort: both,
+    cell: (set) => h("span.name", h("span.folder", `${set.app}/`), set.env),
+    small: standing,
+  },
+  {
+    head: "Live",
+    width: "3rem",
+    from: 640,
+    cell: ({ live }) => h("b", live?.version),
+  },
+  {
+    head: "Message",
+    width: 1.5,
+    from: 640,
+    cell: ({ live }) => (live ? live.message : quiet("not released yet")),
+  },
+  {
+    head: "Since",
+    width: "8rem",
+    from: 860,
+    sort: ({ live }) => live?.released_at,
+    cell: ({ live }) => ago(live?.released_at),
+  },
+  { head: "By", width: "7rem", from: 1000, cell: ({ live }) => live?.author },
+  { head: "State", width: 1, from: 640, cell: standing },
 ];
 
 function standing({ rollout, draft_changes: changes }) {
   const { state, version, step, steps = [], applied } = rollout ?? {};
-  if (state === 'halted') return h('span.bad', `Release ${version} halted`);
-  if (state === 'paused' || state === 'scheduled') return h('span.warn', `Release ${version} ${state}`);
-  if (state === 'running') return [bar(applied / (steps.at(-1)?.min_acks || 1)), `Release ${version}, step ${step} of ${steps.length}`];
-  return changes ? `${many(changes, 'change')} in the draft` : quiet('up to date');
+  if (state === "halted") return h("span.bad", `Release ${version} halted`);
+  if (state === "paused" || state === "scheduled")
+    return h("span.warn", `Release ${version} ${state}`);
+  if (state === "running")
+    return [
+      bar(applied / (steps.at(-1)?.min_acks || 1)),
+      `Release ${version}, step ${step} of ${steps.length}`,
+    ];
+  return changes
+    ? `${many(changes, "change")} in the draft`
+    : quiet("up to date");
 }
 
 export function show() {
-  const [app, env, tab = 'values', chosen] = page.parts, source = live(api('configs?limit=1000'));
+  const [app, env, tab = "values", chosen] = page.parts,
+    source = live(api("configs?limit=1000"));
   if (env) return one(source, app, env, tab, chosen);
   return listing({
-    title, source, columns: sets, words: set => [both(set), set.live?.message], filter: 'Application or environment', key: both,
-    address: set => href(page.view, [set.app, set.env]),
-    empty: teach('configuration', 'Put a value into a draft. Clients get it once you publish:',
-      'PATCH', api('configs/shop/prod/draft'), { 'pool.size': 50 }),
+    title,
+    source,
+    columns: sets,
+    words: (set) => [both(set), set.live?.message],
+    filter: "Application or environment",
+    key: both,
+    address: (set) => href(page.view, [set.app, set.env]),
+    empty: teach(
+      "configuration",
+      "Put a value into a draft. Clients get it once you publish:",
+      "PATCH",
+      api("configs/shop/prod/draft"),
+      { "pool.size": 50 },
+    ),
   });
 }
 
 // ---- One set
 
-const tabs = { values: 'Values', releases: 'Releases', clients: 'Clients', schema: 'Schema' };
+const tabs = {
+  values: "Values",
+  releases: "Releases",
+  clients: "Clients",
+  schema: "Schema",
+};
 const views = { values, releases, clients, schema, publish };
 
 function one(source, app, env, tab, chosen) {
-  const all = source.items, set = all.find(set => set.app === app && set.env === env), rollout = underway(set), to = (env, tab) => here({ q: '' }, [app, env, tab]);
-  const top = head([h('a.folder', { href: href('configuration') }, 'Configuration'), h('span.folder', ' / '), app],
-    h('nav.chips', { 'aria-label': 'Environments' }, all.filter(set => set.app === app).map(set =>
-      h('a', { href: to(set.env, tab), 'aria-current': set.env === env }, set.env))));
-  const key = `set ${app}/${env}`, { rows, source: draft } = edits(app, env, set, rollout);
+  const all = source.items,
+    set = all.find((set) => set.app === app && set.env === env),
+    rollout = underway(set),
+    to = (env, tab) => here({ q: "" }, [app, env, tab]);
+  const top = head(
+    [
+      h("a.folder", { href: href("configuration") }, "Configuration"),
+      h("span.folder", " / "),
+      app,
+    ],
+    h(
+      "nav.chips",
+      { "aria-label": "Environments" },
+      all
+        .filter((set) => set.app === app)
+        .map((set) =>
+          h(
+            "a",
+            { href: to(set.env, tab), "aria-current": set.env === env },
+            set.env,
+          ),
+        ),
+    ),
+  );
+  const key = `set ${app}/${env}`,
+    { rows, source: draft } = edits(app, env, set, rollout);
   // Without the list, all values would look new.
-  if (!source.value && !source.error) return h('section.list', { key }, top, missing(source));
+  if (!source.value && !source.error)
+    return h("section.list", { key }, top, missing(source));
   const changes = rows.filter(({ change }) => change);
-  const [list, detail] = [(views[tab] ?? values)({ app, env, set, rows, changes, draft, chosen })].flat();
-  return [h('section.list', { key }, top,
-    rollout && strip(app, env, rollout),
-    h('nav.tabs', { 'aria-label': 'Parts' }, Object.entries(tabs).map(([id, text]) =>
-      h('a', { href: to(env, id), 'aria-current': id === tab }, text, id === 'values' && draft.value && h('span.count', rows.length))),
-    changes.length > 0 && tab !== 'publish' && h('a.button.primary', { href: to(env, 'publish') }, `Review ${many(changes.length, 'change')}`)),
-    list), detail];
+  const [list, detail] = [
+    (views[tab] ?? values)({ app, env, set, rows, changes, draft, chosen }),
+  ].flat();
+  return [
+    h(
+      "section.list",
+      { key },
+      top,
+      rollout && strip(app, env, rollout),
+      h(
+        "nav.tabs",
+        { "aria-label": "Parts" },
+        Object.entries(tabs).map(([id, text]) =>
+          h(
+            "a",
+            { href: to(env, id), "aria-current": id === tab },
+            text,
+            id === "values" && draft.value && h("span.count", rows.length),
+          ),
+        ),
+        changes.length > 0 &&
+          tab !== "publish" &&
+          h(
+            "a.button.primary",
+            { href: to(env, "publish") },
+            `Review ${many(changes.length, "change")}`,
+          ),
+      ),
+      list,
+    ),
+    detail,
+  ];
 }
 
 const nothing = { value: { items: {} } };
 
-// The live values beside the draft, and the values of other layers. `source` is the draft, or a source without an answer.
+// The live values beside the draft, and the values of other layers. `source` is
+// the draft, or a source without an answer.
 function edits(app, env, set, rollout) {
-  const read = version => version ? once(path(app, env, `/releases/${version}?view=full`)) : nothing, whole = live(path(app, env, '?view=full'));
-  const sources = [live(path(app, env, '/draft?view=full')), read(set?.live?.version), read(rollout.version), whole.error ? nothing : whole];
-  const values = sources.map(({ value }) => value), source = sources[Math.max(0, values.indexOf(undefined))];
-  const rows = memo('edits', [...values, rollout.state], () => {
+  const read = (version) =>
+      version
+        ? once(path(app, env, `/releases/${version}?view=full`))
+        : nothing,
+    whole = live(path(app, env, "?view=full"));
+  const sources = [
+    live(path(app, env, "/draft?view=full")),
+    read(set?.live?.version),
+    read(rollout.version),
+    whole.error ? nothing : whole,
+  ];
+  const values = sources.map(({ value }) => value),
+    source = sources[Math.max(0, values.indexOf(undefined))];
+  const rows = memo("edits", [...values, rollout.state], () => {
     if (!source.value) return [];
-    const [draft, now, next, { items }] = values, note = `release ${rollout.version}, ${states[rollout.state]}`;
+    const [draft, now, next, { items }] = values,
+      note = `release ${rollout.version}, ${states[rollout.state]}`;
     // The draft still has the changes of a rollout. They are published already.
-    const rows = compare(now.items, draft.items, draft.changes).map(row =>
-      rollout && row.change && text(row.now) === text(next.items[row.name]) ? { ...row, change: false, note } : row);
-    const inherited = Object.entries(items).filter(([name, { layer }]) => layer !== env && !rows.some(row => row.name === name));
-    return [...rows, ...inherited.map(([name, item]) => ({ name, was: item, now: item, from: item.layer }))].sort((a, b) => a.name < b.name ? -1 : 1);
+    const rows = compare(now.items, draft.items, draft.changes).map((row) =>
+      rollout && row.change && text(row.now) === text(next.items[row.name])
+        ? { ...row, change: false, note }
+        : row,
+    );
+    const inherited = Object.entries(items).filter(
+      ([name, { layer }]) =>
+        layer !== env && !rows.some((row) => row.name === name),
+    );
+    return [
+      ...rows,
+      ...inherited.map(([name, item]) => ({
+        name,
+        was: item,
+        now: item,
+        from: item.layer,
+      })),
+    ].sort((a, b) => (a.name < b.name ? -1 : 1));
   });
   return { rows, source };
 }
 
-// The releases that gave the live values, by key, as far as they are among the newest.
+// The releases that gave the live values, by key, as far as they are among the
+// newest.
 function origins(app, env, version) {
-  const { items, value, error } = live(path(app, env, '/releases?limit=10'), 10000), found = {};
+  const { items, value, error } = live(
+      path(app, env, "/releases?limit=10"),
+      10000,
+    ),
+    found = {};
   let isWhole = value ?? error;
-  for (let release; (release = items.find(item => item.version === version)); version = release.base) {
+  for (
+    let release;
+    (release = items.find((item) => item.version === version));
+    version = release.base
+  ) {
     const { value, error } = once(path(app, env, `/releases/${version}/diff`));
     isWhole &&= value ?? error;
     for (const { path } of value ?? []) found[keyOf(path)] ??= release;
@@ -101,88 +271,221 @@ function origins(app, env, version) {
 
 // ---- Values
 
-const shown = item => isFlag(item) ? [tag('flag'), sentence(item.value)] : h('code', item ? text(item) : 'none');
-const brief = row => row.change ? difference(row)
-  : row.note ? h('span.difference', shown(row.was), tag(row.note, 'warn'), shown(row.now)) : shown(row.now);
+const shown = (item) =>
+  isFlag(item)
+    ? [tag("flag"), sentence(item.value)]
+    : h("code", item ? text(item) : "none");
+const brief = (row) =>
+  row.change
+    ? difference(row)
+    : row.note
+      ? h(
+          "span.difference",
+          shown(row.was),
+          tag(row.note, "warn"),
+          shown(row.now),
+        )
+      : shown(row.now);
 const columns = [
-  named('Key', 1, row => h('code', row.name), brief),
-  { head: 'Value', width: 1.7, from: 640, cell: brief },
+  named("Key", 1, (row) => h("code", row.name), brief),
+  { head: "Value", width: 1.7, from: 640, cell: brief },
 ];
 
-const when = { head: 'Changed', width: '14rem', from: 900, most: true, sort: ({ now }) => now?.written_at && -new Date(now.written_at) };
+const when = {
+  head: "Changed",
+  width: "14rem",
+  from: 900,
+  most: true,
+  sort: ({ now }) => now?.written_at && -new Date(now.written_at),
+};
 
 function values({ app, env, set, rows, draft, chosen }) {
   const releases = origins(app, env, set?.live?.version);
   const changed = ({ name, now, from, change }) => {
     if (from || !releases) return from && tag(`from ${from}`);
-    const { version, author, released_at: at } = !change && releases[name] || { author: now?.author, released_at: now?.written_at };
-    return [change ? 'draft' : version && `release ${version}`, author, ago(at)].filter(Boolean).flatMap((part, at) => at ? [', ', part] : part);
+    const {
+      version,
+      author,
+      released_at: at,
+    } = (!change && releases[name]) || {
+      author: now?.author,
+      released_at: now?.written_at,
+    };
+    return [change ? "draft" : version && `release ${version}`, author, ago(at)]
+      .filter(Boolean)
+      .flatMap((part, at) => (at ? [", ", part] : part));
   };
-  const address = row => here({}, [app, env, 'values', row.name]);
+  const address = (row) => here({}, [app, env, "values", row.name]);
   return [
-    h('div', h('div.tools', search('Key or value'), button('Add a value…', () => add(app, env))),
-      tableOf(draft, 'No values yet.', {
-        id: `Values of ${app}/${env}`, rows: found('values', rows, row => [row.name, text(row.now)]), selected: chosen, address,
-        columns: [...columns, { ...when, cell: row => quiet(changed(row)) }],
-      })),
-    chosen !== undefined && editor(app, env, rows.find(({ name }) => name === chosen), chosen, changed),
+    h(
+      "div",
+      h(
+        "div.tools",
+        search("Key or value"),
+        button("Add a value…", () => add(app, env)),
+      ),
+      tableOf(draft, "No values yet.", {
+        id: `Values of ${app}/${env}`,
+        rows: found("values", rows, (row) => [row.name, text(row.now)]),
+        selected: chosen,
+        address,
+        columns: [...columns, { ...when, cell: (row) => quiet(changed(row)) }],
+      }),
+    ),
+    chosen !== undefined &&
+      editor(
+        app,
+        env,
+        rows.find(({ name }) => name === chosen),
+        chosen,
+        changed,
+      ),
   ];
 }
 
 function parsed(text) {
-  try { return { value: JSON.parse(text) }; } catch (error) { return { error }; }
+  try {
+    return { value: JSON.parse(text) };
+  } catch (error) {
+    return { error };
+  }
 }
-const editable = item => !item || item.secret ? '' : item.encoding === 'json' ? pretty(item.value) : item.value;
+const editable = (item) =>
+  !item || item.secret
+    ? ""
+    : item.encoding === "json"
+      ? pretty(item.value)
+      : item.value;
 
 function editor(app, env, row, key, changed) {
-  const address = path(app, env, `/draft/${enc(key)}`), title = h('h2', h('code', key));
-  if (!row) return panel(title, quiet('This value does not exist.'));
-  const { was, now, from, change: isChanged, note } = row, item = now ?? was, revision = now?.mod_revision, isBinary = now?.encoding === 'base64';
-  const stage = isChanged ? 'Changed in the draft, not published yet.' : note ? `Not live yet: ${note}.` : 'Live.';
-  const mine = typing(address, editable(now), revision), { error } = item.encoding === 'json' && mine.isEdited ? parsed(mine.text) : {};
-  const seen = revision ? match(revision) : { 'if-none-match': '*' }, headers = { 'content-type': item.content_type ?? 'text/plain', ...seen };
-  const put = (text, done) => () => change('PUT', address, text, { headers, done }).then(mine.save);
-  const remove = () => change('DELETE', address, undefined, { headers: seen, done: `Deleted ${key} from the draft.` });
-  return panel(title,
-    (isChanged || note) && was && [h('h3', 'Live value'), h('pre', was.secret ? text(was) : editable(was)), h('h3', 'Draft')],
-    quiet(from ? `Inherited from ${app}/${from}. Saving a value here overrides it.` : stage),
+  const address = path(app, env, `/draft/${enc(key)}`),
+    title = h("h2", h("code", key));
+  if (!row) return panel(title, quiet("This value does not exist."));
+  const { was, now, from, change: isChanged, note } = row,
+    item = now ?? was,
+    revision = now?.mod_revision,
+    isBinary = now?.encoding === "base64";
+  const stage = isChanged
+    ? "Changed in the draft, not published yet."
+    : note
+      ? `Not live yet: ${note}.`
+      : "Live.";
+  const mine = typing(address, editable(now), revision),
+    { error } =
+      item.encoding === "json" && mine.isEdited ? parsed(mine.text) : {};
+  const seen = revision ? match(revision) : { "if-none-match": "*" },
+    headers = { "content-type": item.content_type ?? "text/plain", ...seen };
+  const put = (text, done) => () =>
+    change("PUT", address, text, { headers, done }).then(mine.save);
+  const remove = () =>
+    change("DELETE", address, undefined, {
+      headers: seen,
+      done: `Deleted ${key} from the draft.`,
+    });
+  return panel(
+    title,
+    (isChanged || note) &&
+      was && [
+        h("h3", "Live value"),
+        h("pre", was.secret ? text(was) : editable(was)),
+        h("h3", "Draft"),
+      ],
+    quiet(
+      from
+        ? `Inherited from ${app}/${from}. Saving a value here overrides it.`
+        : stage,
+    ),
     mine.area(`Value of ${key}`, { readonly: isBinary }),
-    now?.secret && quiet('A secret: its value is not shown. Saving replaces it.'),
-    isBinary && quiet('Binary data, in base64. It can be replaced over the API.'),
-    error && h('p.bad', { role: 'status' }, `Not valid JSON: ${error.message}`),
+    now?.secret &&
+      quiet("A secret: its value is not shown. Saving replaces it."),
+    isBinary &&
+      quiet("Binary data, in base64. It can be replaced over the API."),
+    error && h("p.bad", { role: "status" }, `Not valid JSON: ${error.message}`),
     mine.conflict(now && text(now), now?.author),
-    h('div.actions',
-      button(mine.isStale ? 'Overwrite' : 'Save to draft', put(mine.text, `Saved ${key} to the draft.`),
-        { class: 'primary', disabled: !mine.isEdited || error }),
+    h(
+      "div.actions",
+      button(
+        mine.isStale ? "Overwrite" : "Save to draft",
+        put(mine.text, `Saved ${key} to the draft.`),
+        { class: "primary", disabled: !mine.isEdited || error },
+      ),
       mine.discard,
-      isChanged && was && !was.secret && button('Revert', put(editable(was), `Reverted ${key}.`)),
-      now && !from && button('Delete', remove, risky)),
-    facts({ Changed: !from && changed(row), Type: item.content_type, Revision: revision }));
+      isChanged &&
+        was &&
+        !was.secret &&
+        button("Revert", put(editable(was), `Reverted ${key}.`)),
+      now && !from && button("Delete", remove, risky),
+    ),
+    facts({
+      Changed: !from && changed(row),
+      Type: item.content_type,
+      Revision: revision,
+    }),
+  );
 }
 
 // A valid JSON text counts as JSON.
-const typeOf = text => parsed(text).error ? 'text/plain' : 'application/json';
+const typeOf = (text) =>
+  parsed(text).error ? "text/plain" : "application/json";
 
-const add = (app, env) => confirm({
-  title: `Add a value to ${app}/${env}`, form: { key: '', value: '' },
-  more: form => [
-    field('Key', 'input', bind(form, 'key', { autofocus: true, required: true })),
-    field('Value', 'textarea', bind(form, 'value', { rows: 3 })),
-    form.value && quiet(`Clients get this as ${typeOf(form.value)}.`),
-    h('label.choice', h('input', check(form, 'secret')), 'A secret: encrypt it, and do not show it'),
-  ],
-  action: 'Add to draft', done: 'Added to the draft.',
-  request: ({ key, value, secret }) => ['PUT', path(app, env, `/draft/${enc(key)}${secret ? '?secret=true' : ''}`), value,
-    { 'content-type': typeOf(value), 'if-none-match': '*' }],
-});
+const add = (app, env) =>
+  confirm({
+    title: `Add a value to ${app}/${env}`,
+    form: { key: "", value: "" },
+    more: (form) => [
+      field(
+        "Key",
+        "input",
+        bind(form, "key", { autofocus: true, required: true }),
+      ),
+      field("Value", "textarea", bind(form, "value", { rows: 3 })),
+      form.value && quiet(`Clients get this as ${typeOf(form.value)}.`),
+      h(
+        "label.choice",
+        h("input", check(form, "secret")),
+        "A secret: encrypt it, and do not show it",
+      ),
+    ],
+    action: "Add to draft",
+    done: "Added to the draft.",
+    request: ({ key, value, secret }) => [
+      "PUT",
+      path(app, env, `/draft/${enc(key)}${secret ? "?secret=true" : ""}`),
+      value,
+      { "content-type": typeOf(value), "if-none-match": "*" },
+    ],
+  });
 
 // ---- The schema
 
 function schema({ app, env }) {
-  const address = path(app, env, '/schema'), { value, error } = live(address);
-  if (!value && error?.status !== 404) return h('p.schema', error ? reason(error, 'see this') : 'Loading…');
-  const mine = typing(address, value ? pretty(value) : '{\n  "properties": {}\n}'), headers = { 'content-type': 'application/schema+json' };
-  const save = () => change('PUT', address, mine.text, { headers, done: 'Saved the schema to the draft.' });
-  return h('div.schema', quiet('Every release is validated against this JSON Schema (2020-12), with one property per key.'),
-    mine.area('Schema', { rows: 22 }), h('div.actions', button('Save to draft', save, { class: 'primary', disabled: !mine.isEdited }), mine.discard));
+  const address = path(app, env, "/schema"),
+    { value, error } = live(address);
+  if (!value && error?.status !== 404)
+    return h("p.schema", error ? reason(error, "see this") : "Loading…");
+  const mine = typing(
+      address,
+      value ? pretty(value) : '{\n  "properties": {}\n}',
+    ),
+    headers = { "content-type": "application/schema+json" };
+  const save = () =>
+    change("PUT", address, mine.text, {
+      headers,
+      done: "Saved the schema to the draft.",
+    });
+  return h(
+    "div.schema",
+    quiet(
+      "Every release is validated against this JSON Schema (2020-12), with one property per key.",
+    ),
+    mine.area("Schema", { rows: 22 }),
+    h(
+      "div.actions",
+      button("Save to draft", save, {
+        class: "primary",
+        disabled: !mine.isEdited,
+      }),
+      mine.discard,
+    ),
+  );
 }

@@ -1,61 +1,166 @@
-// Publishes the draft: shows its changes, validates them, and plans the rollout.
-import { bind, change, draw, example, go, here, href, live, match } from '../app.js';
-import { button, field, h, many, missing } from '../parts.js';
-import { changes, keyOf, path, underway } from './items.js';
-import { abortFirst } from './rollout.js';
+// Publishes the draft: shows its changes, validates them, and plans the
+// rollout.
+import {
+  bind,
+  change,
+  draw,
+  example,
+  go,
+  here,
+  href,
+  live,
+  match,
+} from "../app.js";
+import { button, field, h, many, missing } from "../parts.js";
+import { changes, keyOf, path, underway } from "./items.js";
+import { abortFirst } from "./rollout.js";
 
-const plan = { steps: '10, 50, 100', failures: 0, answer: 'halt' };
-// The changes at the time when the user opened the page. Exactly these are published.
+const plan = { steps: "10, 50, 100", failures: 0, answer: "halt" };
+// The changes at the time when the user opened the page. Exactly these are
+// published.
 let review = {};
 
 export function publish({ app, env, set, rows: all, changes: rows, draft }) {
   if (!all.length) return missing(draft);
-  const id = path(app, env), text = JSON.stringify(rows);
+  const id = path(app, env),
+    text = JSON.stringify(rows);
   if (review.id !== id || !review.rows.length) review = { id, rows, text };
   if (review.text === text) review.revision = draft.value.revision;
-  if (!rows.length) return h('div.empty', 'The draft has no changes to publish.');
-  const { errors = [] } = live(`POST ${id}/releases?dry_run=true`).error ?? {}, isOutdated = review.text !== text;
-  const clients = set?.clients ?? 0, busy = underway(set), way = plan.way ?? (clients ? 'steps' : 'once'), body = request(way, busy);
-  const submit = async event => {
+  if (!rows.length)
+    return h("div.empty", "The draft has no changes to publish.");
+  const { errors = [] } = live(`POST ${id}/releases?dry_run=true`).error ?? {},
+    isOutdated = review.text !== text;
+  const clients = set?.clients ?? 0,
+    busy = underway(set),
+    way = plan.way ?? (clients ? "steps" : "once"),
+    body = request(way, busy);
+  const submit = async (event) => {
     event.preventDefault();
     const headers = set?.newest && match(set.newest.version);
-    const done = { steps: 'Published. The first clients get it now.', once: 'Published.', time: 'Scheduled.' }[way];
-    if (!await change('POST', `${id}/releases`, body, { headers, done })) return;
-    Object.assign(plan, { message: '', abort: false });
-    go(href('configuration', [app, env]));
+    const done = {
+      steps: "Published. The first clients get it now.",
+      once: "Published.",
+      time: "Scheduled.",
+    }[way];
+    if (!(await change("POST", `${id}/releases`, body, { headers, done })))
+      return;
+    Object.assign(plan, { message: "", abort: false });
+    go(href("configuration", [app, env]));
   };
-  const problems = ({ name }) => errors.filter(({ pointer }) => keyOf(pointer) === name).map(({ detail }) => h('p.bad', { role: 'alert' }, detail));
-  return h('form.publish', { onsubmit: submit },
-    h('h2', `Publish ${many(review.rows.length, 'change')} to ${app}/${env}`),
+  const problems = ({ name }) =>
+    errors
+      .filter(({ pointer }) => keyOf(pointer) === name)
+      .map(({ detail }) => h("p.bad", { role: "alert" }, detail));
+  return h(
+    "form.publish",
+    { onsubmit: submit },
+    h("h2", `Publish ${many(review.rows.length, "change")} to ${app}/${env}`),
     changes(review.rows, problems),
-    isOutdated && h('p.note.warn', { role: 'status' }, 'The draft has changed since you opened this page. ',
-      button('Show the changes', () => { review = {}; draw(); })),
-    field('Message', 'input', bind(plan, 'message', { required: true, placeholder: 'Larger pool for the winter sale' })),
-    h('fieldset', h('legend', 'Rollout'), ways(clients).map(([id, label, ...more]) => [
-      h('label.choice', h('input', { type: 'radio', name: 'way', checked: way === id, onchange: () => { plan.way = id; draw(); } }), label),
-      way === id && more.length > 0 && h('div.steps', more)])),
+    isOutdated &&
+      h(
+        "p.note.warn",
+        { role: "status" },
+        "The draft has changed since you opened this page. ",
+        button("Show the changes", () => {
+          review = {};
+          draw();
+        }),
+      ),
+    field(
+      "Message",
+      "input",
+      bind(plan, "message", {
+        required: true,
+        placeholder: "Larger pool for the winter sale",
+      }),
+    ),
+    h(
+      "fieldset",
+      h("legend", "Rollout"),
+      ways(clients).map(([id, label, ...more]) => [
+        h(
+          "label.choice",
+          h("input", {
+            type: "radio",
+            name: "way",
+            checked: way === id,
+            onchange: () => {
+              plan.way = id;
+              draw();
+            },
+          }),
+          label,
+        ),
+        way === id && more.length > 0 && h("div.steps", more),
+      ]),
+    ),
     abortFirst(plan, busy),
-    example('POST', `${id}/releases`, body),
-    h('footer', h('a.button', { href: here({}, [app, env]) }, 'Back to values'),
-      h('button.primary', { disabled: errors.length > 0 || isOutdated },
-        errors.length ? `Fix ${many(errors.length, 'value')} first` : `Publish release ${(set?.newest?.version ?? 0) + 1}`)));
+    example("POST", `${id}/releases`, body),
+    h(
+      "footer",
+      h("a.button", { href: here({}, [app, env]) }, "Back to values"),
+      h(
+        "button.primary",
+        { disabled: errors.length > 0 || isOutdated },
+        errors.length
+          ? `Fix ${many(errors.length, "value")} first`
+          : `Publish release ${(set?.newest?.version ?? 0) + 1}`,
+      ),
+    ),
+  );
 }
 
-const ways = clients => [
-  ['steps', 'In steps',
-    field(`Percent of ${many(clients, 'client')}`, 'input', bind(plan, 'steps', { inputmode: 'numeric', pattern: '[\\d\\s,]+' })),
-    field('Failures allowed', 'input', bind(plan, 'failures', { type: 'number', min: 0 })),
-    field('If more fail', 'select', bind(plan, 'answer'), h('option', { value: 'halt' }, 'halt'), h('option', { value: 'rollback' }, 'roll back'))],
-  ['once', 'All clients at once'],
-  ['time', 'All clients at a set time', field('When', 'input', bind(plan, 'at', { type: 'datetime-local', required: true }))],
+const ways = (clients) => [
+  [
+    "steps",
+    "In steps",
+    field(
+      `Percent of ${many(clients, "client")}`,
+      "input",
+      bind(plan, "steps", { inputmode: "numeric", pattern: "[\\d\\s,]+" }),
+    ),
+    field(
+      "Failures allowed",
+      "input",
+      bind(plan, "failures", { type: "number", min: 0 }),
+    ),
+    field(
+      "If more fail",
+      "select",
+      bind(plan, "answer"),
+      h("option", { value: "halt" }, "halt"),
+      h("option", { value: "rollback" }, "roll back"),
+    ),
+  ],
+  ["once", "All clients at once"],
+  [
+    "time",
+    "All clients at a set time",
+    field(
+      "When",
+      "input",
+      bind(plan, "at", { type: "datetime-local", required: true }),
+    ),
+  ],
 ];
 
 function request(way, busy) {
-  const step = percent => ({ percent, max_failures: Number(plan.failures) });
+  const step = (percent) => ({ percent, max_failures: Number(plan.failures) });
   return {
-    message: plan.message, draft_revision: review.revision,
-    ...way === 'steps' && { rollout: { on_failure: plan.answer, steps: plan.steps.split(/[\s,]+/).map(Number).filter(Boolean).map(step) } },
-    ...way === 'time' && plan.at && { publish_at: new Date(plan.at).toISOString() },
-    ...busy && plan.abort && { abort_rollout: true },
+    message: plan.message,
+    draft_revision: review.revision,
+    ...(way === "steps" && {
+      rollout: {
+        on_failure: plan.answer,
+        steps: plan.steps
+          .split(/[\s,]+/)
+          .map(Number)
+          .filter(Boolean)
+          .map(step),
+      },
+    }),
+    ...(way === "time" &&
+      plan.at && { publish_at: new Date(plan.at).toISOString() }),
+    ...(busy && plan.abort && { abort_rollout: true }),
   };
 }

@@ -1,39 +1,106 @@
 // A rollout: its progress, and buttons to pause, resume, promote or abort it.
-import { change, check, confirm, href } from '../app.js';
-import { bar, button, count, h, many, meta, quiet, risky } from '../parts.js';
-import { path, states } from './items.js';
+import { change, check, confirm, href } from "../app.js";
+import { bar, button, count, h, many, meta, quiet, risky } from "../parts.js";
+import { path, states } from "./items.js";
 
 // Another release can be published only after the rollout has been aborted.
-export const abortFirst = (form, { version, state }) => version && h('label.choice.warn', h('input', { ...check(form, 'abort'), required: true }),
-  `Abort release ${version}, which is ${states[state]}`);
+export const abortFirst = (form, { version, state }) =>
+  version &&
+  h(
+    "label.choice.warn",
+    h("input", { ...check(form, "abort"), required: true }),
+    `Abort release ${version}, which is ${states[state]}`,
+  );
 
 export function controls(app, env, { version, state, applied }) {
-  const to = what => path(app, env, `/rollout/${what}?version=${version}`), post = (what, done) => () => change('POST', to(what), undefined, { done });
-  const ask = (what, title, action, text, done) => () => confirm({ title, text, action, danger: what === 'abort', request: () => ['POST', to(what)], done });
-  const promote = ask('promote', `Release ${version} to all clients?`, 'Release to all', 'The remaining steps are skipped.', 'All clients get it now.');
-  const abort = ask('abort', `Abort the rollout of release ${version}?`, 'Abort the rollout', [
-    applied > 0 && `The ${many(applied, 'client')} that already run it return to the live release.`,
-    'No other client gets it. Its changes leave the draft too.'], `Aborted the rollout of release ${version}.`);
-  return h('div.actions',
-    state === 'running' && button('Pause', post('pause', 'Paused. No further clients get it.')),
-    ['paused', 'halted'].includes(state) && button('Resume', post('resume', 'Resumed. Earlier failures no longer count.')),
-    button('Release to all…', promote),
-    button('Abort…', abort, risky));
+  const to = (what) => path(app, env, `/rollout/${what}?version=${version}`),
+    post = (what, done) => () => change("POST", to(what), undefined, { done });
+  const ask = (what, title, action, text, done) => () =>
+    confirm({
+      title,
+      text,
+      action,
+      danger: what === "abort",
+      request: () => ["POST", to(what)],
+      done,
+    });
+  const promote = ask(
+    "promote",
+    `Release ${version} to all clients?`,
+    "Release to all",
+    "The remaining steps are skipped.",
+    "All clients get it now.",
+  );
+  const abort = ask(
+    "abort",
+    `Abort the rollout of release ${version}?`,
+    "Abort the rollout",
+    [
+      applied > 0 &&
+        `The ${many(applied, "client")} that already run it return to the live release.`,
+      "No other client gets it. Its changes leave the draft too.",
+    ],
+    `Aborted the rollout of release ${version}.`,
+  );
+  return h(
+    "div.actions",
+    state === "running" &&
+      button("Pause", post("pause", "Paused. No further clients get it.")),
+    ["paused", "halted"].includes(state) &&
+      button(
+        "Resume",
+        post("resume", "Resumed. Earlier failures no longer count."),
+      ),
+    button("Release to all…", promote),
+    button("Abort…", abort, risky),
+  );
 }
 
 export function strip(app, env, rollout) {
   const { version, state, steps, failed, begins_at: begins } = rollout;
-  return h('section.rollout', { class: state, key: 'rollout' },
-    h('p', h('b', `Release ${version} `), `is ${states[state]}`, begins && ` for ${new Date(begins).toLocaleString()}`, failed > 0 && [' · ',
-      h('a.bad', { href: href('configuration', [app, env, 'clients'], { q: 'failed' }) }, `${many(failed, 'client')} failed`)]),
-    steps.length > 0 && h('ol', steps.map((_, at) => stage(rollout, at))),
-    controls(app, env, rollout));
+  return h(
+    "section.rollout",
+    { class: state, key: "rollout" },
+    h(
+      "p",
+      h("b", `Release ${version} `),
+      `is ${states[state]}`,
+      begins && ` for ${new Date(begins).toLocaleString()}`,
+      failed > 0 && [
+        " · ",
+        h(
+          "a.bad",
+          {
+            href: href("configuration", [app, env, "clients"], { q: "failed" }),
+          },
+          `${many(failed, "client")} failed`,
+        ),
+      ],
+    ),
+    steps.length > 0 &&
+      h(
+        "ol",
+        steps.map((_, at) => stage(rollout, at)),
+      ),
+    controls(app, env, rollout),
+  );
 }
 
 function stage({ state, step, steps, applied, baking }, at) {
-  const { min_acks: needed, selector, percent, bake } = steps[at], before = at ? steps[at - 1].min_acks : 0;
-  const isDone = at + 1 < step, isNow = at + 1 === step && state !== 'scheduled';
-  const progress = baking ? `${count(applied)} applied; waits for ${bake}` : `${count(applied)} of ${count(needed)}`;
-  return h('li', bar(isNow ? (applied - before) / (needed - before || 1) : +isDone, state === 'halted' && 'bad'),
-    h('span', selector ? meta(selector) : `${percent} %`), quiet(isNow ? progress : isDone ? 'done' : 'later'));
+  const { min_acks: needed, selector, percent, bake } = steps[at],
+    before = at ? steps[at - 1].min_acks : 0;
+  const isDone = at + 1 < step,
+    isNow = at + 1 === step && state !== "scheduled";
+  const progress = baking
+    ? `${count(applied)} applied; waits for ${bake}`
+    : `${count(applied)} of ${count(needed)}`;
+  return h(
+    "li",
+    bar(
+      isNow ? (applied - before) / (needed - before || 1) : +isDone,
+      state === "halted" && "bad",
+    ),
+    h("span", selector ? meta(selector) : `${percent} %`),
+    quiet(isNow ? progress : isDone ? "done" : "later"),
+  );
 }

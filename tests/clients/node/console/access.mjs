@@ -1,105 +1,136 @@
 // Tests of the console with authentication. `turnOn` enables it.
-import assert from 'node:assert/strict';
-import { member, send, signIn } from './members.mjs';
+import assert from "node:assert/strict";
+import { member, send, signIn } from "./members.mjs";
 
-const dialog = page => page.getByRole('dialog');
-const details = page => page.getByRole('complementary', { name: 'Details' });
+const dialog = (page) => page.getByRole("dialog");
+const details = (page) => page.getByRole("complementary", { name: "Details" });
 
-const root = { name: 'root', password: 'right' };
+const root = { name: "root", password: "right" };
 const enable = async () => {
-  await send('POST', '/v3/auth/enable', {});
-  signIn((await send('POST', '/v3/auth/authenticate', root)).token);
+  await send("POST", "/v3/auth/enable", {});
+  signIn((await send("POST", "/v3/auth/authenticate", root)).token);
 };
 
 // This makes all tokens invalid.
 async function disable() {
-  await send('POST', '/v3/auth/disable', {});
+  await send("POST", "/v3/auth/disable", {});
   signIn(undefined);
 }
 
 export async function turnOn() {
-  await send('POST', '/v3/auth/user/add', root);
-  await send('POST', '/v3/auth/user/grant', { user: 'root', role: 'root' });
-  await send('POST', '/v3/auth/role/add', { name: 'reader' });
-  const [key, end] = ['/', '0'].map(btoa);
-  await send('POST', '/v3/auth/role/grant', { name: 'reader', perm: { permType: 'READ', key, range_end: end } });
+  await send("POST", "/v3/auth/user/add", root);
+  await send("POST", "/v3/auth/user/grant", { user: "root", role: "root" });
+  await send("POST", "/v3/auth/role/add", { name: "reader" });
+  const [key, end] = ["/", "0"].map(btoa);
+  await send("POST", "/v3/auth/role/grant", {
+    name: "reader",
+    perm: { permType: "READ", key, range_end: end },
+  });
   await enable();
 }
 
 async function enter(page, password) {
-  await dialog(page).getByLabel('Name').fill('root');
-  await dialog(page).getByLabel('Password').fill(password);
-  await dialog(page).getByRole('button', { name: 'Sign in' }).click();
+  await dialog(page).getByLabel("Name").fill("root");
+  await dialog(page).getByLabel("Password").fill(password);
+  await dialog(page).getByRole("button", { name: "Sign in" }).click();
 }
 
 export const checks = {
-  'a wrong password is refused in the dialog, the right one opens the page': async (page, space) => {
-    await space.claim('orders', await space.session('billing-7'));
-    await space.open(page, 'locks');
-    await enter(page, 'wrong');
-    await dialog(page).getByRole('alert').getByText('The name or the password is wrong.').waitFor();
-    await enter(page, 'right');
-    await dialog(page).waitFor({ state: 'detached' });
-    await page.locator('.row', { hasText: 'billing-7' }).waitFor();
-  },
+  "a wrong password is refused in the dialog, the right one opens the page":
+    async (page, space) => {
+      await space.claim("orders", await space.session("billing-7"));
+      await space.open(page, "locks");
+      await enter(page, "wrong");
+      await dialog(page)
+        .getByRole("alert")
+        .getByText("The name or the password is wrong.")
+        .waitFor();
+      await enter(page, "right");
+      await dialog(page).waitFor({ state: "detached" });
+      await page.locator(".row", { hasText: "billing-7" }).waitFor();
+    },
 
-  'a user is not asked again when the token has ended': async (page, space) => {
-    await space.open(page, 'locks');
-    await enter(page, 'right');
-    await dialog(page).waitFor({ state: 'detached' });
+  "a user is not asked again when the token has ended": async (page, space) => {
+    await space.open(page, "locks");
+    await enter(page, "right");
+    await dialog(page).waitFor({ state: "detached" });
     await disable();
     await enable();
-    await space.claim('orders', await space.session('billing-7'));
-    await page.locator('.row', { hasText: 'orders' }).waitFor();
-    await space.open(page, 'elections');
-    await page.getByText('No elections in').waitFor();
+    await space.claim("orders", await space.session("billing-7"));
+    await page.locator(".row", { hasText: "orders" }).waitFor();
+    await space.open(page, "elections");
+    await page.getByText("No elections in").waitFor();
     assert.equal(await dialog(page).count(), 0);
   },
 
-  'what was refused before the sign-in is not shown after it': async (page, space) => {
-    await space.claim('orders', await space.session('billing-7'));
+  "what was refused before the sign-in is not shown after it": async (
+    page,
+    space,
+  ) => {
+    await space.claim("orders", await space.session("billing-7"));
     await disable();
-    await space.open(page, 'locks');
-    await page.locator('.row', { hasText: 'orders' }).waitFor();
-    const refused = page.waitForResponse(answer => answer.url().includes('kind=locks') && answer.status() === 401);
+    await space.open(page, "locks");
+    await page.locator(".row", { hasText: "orders" }).waitFor();
+    const refused = page.waitForResponse(
+      (answer) =>
+        answer.url().includes("kind=locks") && answer.status() === 401,
+    );
     await enable();
     await refused;
-    await enter(page, 'right');
-    await dialog(page).waitFor({ state: 'detached' });
-    assert.equal(await page.locator('.note').count(), 0);
-    await space.claim('invoices', await space.session('billing-7'));
-    await page.locator('.row', { hasText: 'invoices' }).waitFor();
+    await enter(page, "right");
+    await dialog(page).waitFor({ state: "detached" });
+    assert.equal(await page.locator(".note").count(), 0);
+    await space.claim("invoices", await space.session("billing-7"));
+    await page.locator(".row", { hasText: "invoices" }).waitFor();
   },
 
-  'a reload keeps user, namespace, filter and open details': async (page, space) => {
-    const holder = await space.session('billing-7');
-    for (const lock of ['invoices', 'orders']) await space.claim(lock, holder);
-    await space.open(page, 'locks');
-    await enter(page, 'right');
-    await dialog(page).waitFor({ state: 'detached' });
-    await page.getByRole('searchbox').fill('ord');
-    await page.locator('.row', { hasText: 'orders' }).getByRole('link').click();
+  "a reload keeps user, namespace, filter and open details": async (
+    page,
+    space,
+  ) => {
+    const holder = await space.session("billing-7");
+    for (const lock of ["invoices", "orders"]) await space.claim(lock, holder);
+    await space.open(page, "locks");
+    await enter(page, "right");
+    await dialog(page).waitFor({ state: "detached" });
+    await page.getByRole("searchbox").fill("ord");
+    await page.locator(".row", { hasText: "orders" }).getByRole("link").click();
     await page.reload();
-    await details(page).getByText('Held by billing-7').waitFor();
-    await page.locator('.row', { hasText: 'orders' }).waitFor({ state: 'attached' });
-    assert.equal(await page.getByRole('searchbox').inputValue(), 'ord');
-    assert.equal(await page.locator('.row').count(), 1);
+    await details(page).getByText("Held by billing-7").waitFor();
+    await page
+      .locator(".row", { hasText: "orders" })
+      .waitFor({ state: "attached" });
+    assert.equal(await page.getByRole("searchbox").inputValue(), "ord");
+    assert.equal(await page.locator(".row").count(), 1);
     assert.equal(await dialog(page).count(), 0);
-    assert.ok(page.url().startsWith(`${member}/console#/${space.name}/locks/orders`));
+    assert.ok(
+      page.url().startsWith(`${member}/console#/${space.name}/locks/orders`),
+    );
   },
 
-  'a role is given and taken': async (page, space) => {
+  "a role is given and taken": async (page, space) => {
     const name = `tom-${space.name}`;
-    await send('POST', '/v3/auth/user/add', { name, password: 'x' });
-    await space.open(page, 'access', name);
-    await enter(page, 'right');
-    const role = details(page).getByRole('checkbox', { name: 'reader' });
-    for (const [isGiven, button] of [[true, 'Give'], [false, 'Remove']]) {
+    await send("POST", "/v3/auth/user/add", { name, password: "x" });
+    await space.open(page, "access", name);
+    await enter(page, "right");
+    const role = details(page).getByRole("checkbox", { name: "reader" });
+    for (const [isGiven, button] of [
+      [true, "Give"],
+      [false, "Remove"],
+    ]) {
       await role.click();
-      await dialog(page).getByRole('button', { name: button, exact: true }).click();
-      await details(page).locator(`input:${isGiven ? 'checked' : 'not(:checked)'}`).first().waitFor();
-      await dialog(page).waitFor({ state: 'detached' });
-      assert.deepEqual((await send('POST', '/v3/auth/user/get', { name })).roles ?? [], isGiven ? ['reader'] : []);
+      await dialog(page)
+        .getByRole("button", { name: button, exact: true })
+        .click();
+      await details(page)
+        .locator(`input:${isGiven ? "checked" : "not(:checked)"}`)
+        .first()
+        .waitFor();
+      await dialog(page).waitFor({ state: "detached" });
+      assert.deepEqual(
+        (await send("POST", "/v3/auth/user/get", { name })).roles ?? [],
+        isGiven ? ["reader"] : [],
+      );
     }
   },
 };

@@ -1,54 +1,84 @@
-// A real browser without a window. Pages may send requests only to their member, and must report no errors.
-import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { createRequire } from 'node:module';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+// A real browser without a window. Pages may send requests only to their
+// member, and must report no errors.
+import assert from "node:assert/strict";
+import { mkdtemp, rm } from "node:fs/promises";
+import { createRequire } from "node:module";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 
 const load = createRequire(`${process.env.NODE_PACKAGES}/`);
-const { chromium } = load('playwright-core');
-const axe = load('axe-core').source;
+const { chromium } = load("playwright-core");
+const axe = load("axe-core").source;
 
 // Starts a browser. `close` ends it.
 export async function start() {
-  const profile = await mkdtemp(join(tmpdir(), 'browser-'));
+  const profile = await mkdtemp(join(tmpdir(), "browser-"));
   const browser = await chromium.launch({
-    executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
-    args: ['--no-sandbox', '--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking',
-      '--disable-component-update', '--disable-sync', `--crash-dumps-dir=${profile}`],
+    executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
+    args: [
+      "--no-sandbox",
+      "--disable-gpu",
+      "--disable-quic",
+      "--no-first-run",
+      "--disable-background-networking",
+      "--disable-component-update",
+      "--disable-sync",
+      `--crash-dumps-dir=${profile}`,
+    ],
   });
   const close = async () => {
     await browser.close();
     // A process of the browser may still write for a moment.
-    await rm(profile, { recursive: true, force: true, maxRetries: 10, retryDelay: 200 });
+    await rm(profile, {
+      recursive: true,
+      force: true,
+      maxRetries: 10,
+      retryDelay: 200,
+    });
   };
   return { browser, close };
 }
 
-// Runs `visit` with a page of `size`, which may send requests to the servers of `origins`. `provokes` has parts of the errors that the visit causes
-// on purpose.
+// Runs `visit` with a page of `size`, which may send requests to the servers of
+// `origins`. `provokes` has parts of the errors that the visit causes on
+// purpose.
 export async function browse(browser, size, origins, visit, provokes = []) {
   const [width, height] = size;
-  const context = await browser.newContext({ viewport: { width, height }, hasTouch: width < 600 });
+  const context = await browser.newContext({
+    viewport: { width, height },
+    hasTouch: width < 600,
+  });
   const failures = [];
-  const fail = text => { if (!provokes.some(part => text.includes(part))) failures.push(text); };
+  const fail = (text) => {
+    if (!provokes.some((part) => text.includes(part))) failures.push(text);
+  };
   try {
     const page = await context.newPage();
-    // The browser also reports violations of the content security policy as console errors.
-    page.on('console', message => { if (message.type() === 'error') fail(`console: ${message.text()}`); });
-    page.on('pageerror', error => fail(`page: ${error.stack}`));
-    page.on('dialog', dialog => { fail(`dialog: ${dialog.message()}`); dialog.dismiss(); });
-    page.on('request', request => {
+    // The browser also reports violations of the content security policy as
+    // console errors.
+    page.on("console", (message) => {
+      if (message.type() === "error") fail(`console: ${message.text()}`);
+    });
+    page.on("pageerror", (error) => fail(`page: ${error.stack}`));
+    page.on("dialog", (dialog) => {
+      fail(`dialog: ${dialog.message()}`);
+      dialog.dismiss();
+    });
+    page.on("request", (request) => {
       const { origin, protocol } = new URL(request.url());
-      if (!origins.has(origin) && protocol !== 'data:') fail(`asks elsewhere: ${request.url()}`);
+      if (!origins.has(origin) && protocol !== "data:")
+        fail(`asks elsewhere: ${request.url()}`);
     });
     page.setDefaultTimeout(20_000);
     await visit(page);
     await fits(page);
     assert.deepEqual(failures, []);
   } catch (error) {
-    if (process.env.PICTURE) await context.pages()[0]?.screenshot({ path: process.env.PICTURE });
-    throw failures.length ? new Error(`${error.message}\n${failures.join('\n')}`) : error;
+    if (process.env.PICTURE)
+      await context.pages()[0]?.screenshot({ path: process.env.PICTURE });
+    throw failures.length
+      ? new Error(`${error.message}\n${failures.join("\n")}`)
+      : error;
   } finally {
     await context.close();
   }
@@ -56,13 +86,27 @@ export async function browse(browser, size, origins, visit, provokes = []) {
 
 // Checks that the page is not wider than the screen.
 export async function fits(page) {
-  const [wanted, got] = await page.evaluate(() => [innerWidth, document.documentElement.scrollWidth]);
-  assert.ok(got <= wanted, `${page.url()} is ${got} pixels wide on a screen of ${wanted}`);
+  const [wanted, got] = await page.evaluate(() => [
+    innerWidth,
+    document.documentElement.scrollWidth,
+  ]);
+  assert.ok(
+    got <= wanted,
+    `${page.url()} is ${got} pixels wide on a screen of ${wanted}`,
+  );
 }
 
-// Checks the current page with axe, the accessibility checker. `rules` selects some of its rules.
+// Checks the current page with axe, the accessibility checker. `rules` selects
+// some of its rules.
 export async function audit(page, rules) {
   await page.evaluate(axe);
-  const { violations } = await page.evaluate(rules => globalThis.axe.run(rules ? { runOnly: rules } : {}), rules);
-  return violations.flatMap(({ id, help, nodes }) => nodes.map(({ target, any }) => `${id}: ${help}: ${target} ${any[0]?.message ?? ''}`));
+  const { violations } = await page.evaluate(
+    (rules) => globalThis.axe.run(rules ? { runOnly: rules } : {}),
+    rules,
+  );
+  return violations.flatMap(({ id, help, nodes }) =>
+    nodes.map(
+      ({ target, any }) => `${id}: ${help}: ${target} ${any[0]?.message ?? ""}`,
+    ),
+  );
 }

@@ -1,109 +1,203 @@
 // Tests of configurations and flags in the console, from an edit to a rollback.
-import assert from 'node:assert/strict';
+import assert from "node:assert/strict";
 
-const details = page => page.getByRole('complementary', { name: 'Details' });
-const dialog = page => page.getByRole('dialog');
-const draft = space => space.send('GET', '/configs/shop/prod/draft?view=values');
-const live = space => space.send('GET', '/configs/shop/prod?view=values');
+const details = (page) => page.getByRole("complementary", { name: "Details" });
+const dialog = (page) => page.getByRole("dialog");
+const draft = (space) =>
+  space.send("GET", "/configs/shop/prod/draft?view=values");
+const live = (space) => space.send("GET", "/configs/shop/prod?view=values");
 
-async function release(space, values, message = 'first') {
-  await space.send('PATCH', '/configs/shop/prod/draft', values);
-  return space.send('POST', '/configs/shop/prod/releases', { message });
+async function release(space, values, message = "first") {
+  await space.send("PATCH", "/configs/shop/prod/draft", values);
+  return space.send("POST", "/configs/shop/prod/releases", { message });
 }
 
 export const checks = {
-  'a value is edited; invalid JSON stays in the field': async (page, space) => {
+  "a value is edited; invalid JSON stays in the field": async (page, space) => {
     await release(space, { limits: { cpu: 2 } });
-    await space.open(page, 'configuration', 'shop', 'prod', 'values', 'limits');
-    const [field, save] = [details(page).getByLabel('Value of limits'), details(page).getByRole('button', { name: 'Save to draft' })];
+    await space.open(page, "configuration", "shop", "prod", "values", "limits");
+    const [field, save] = [
+      details(page).getByLabel("Value of limits"),
+      details(page).getByRole("button", { name: "Save to draft" }),
+    ];
     await field.fill('{"cpu": 3');
-    await details(page).getByText('Not valid JSON').waitFor();
+    await details(page).getByText("Not valid JSON").waitFor();
     assert.ok(await save.isDisabled());
     assert.equal(await field.inputValue(), '{"cpu": 3');
     await field.fill('{"cpu": 3}');
     await save.click();
-    await details(page).getByText('not published yet').waitFor();
-    assert.deepEqual([await draft(space), await live(space)], [{ limits: { cpu: 3 } }, { limits: { cpu: 2 } }]);
+    await details(page).getByText("not published yet").waitFor();
+    assert.deepEqual(
+      [await draft(space), await live(space)],
+      [{ limits: { cpu: 3 } }, { limits: { cpu: 2 } }],
+    );
   },
 
-  'a schema error blocks publishing and names the value': async (page, space) => {
-    await space.send('PUT', '/configs/shop/prod/schema', { properties: { 'pool.size': { type: 'integer', maximum: 100 } } }, { 'content-type': 'application/schema+json' });
-    await release(space, { 'pool.size': 20 });
-    await space.send('PATCH', '/configs/shop/prod/draft', { 'pool.size': 999 });
-    await space.open(page, 'configuration', 'shop', 'prod');
-    await page.getByRole('link', { name: 'Review 1 change' }).click();
-    const item = page.locator('.changes li', { hasText: 'pool.size' });
-    await item.getByRole('alert').waitFor();
-    assert.match(await item.getByRole('alert').textContent(), /100/);
-    assert.ok(await page.getByRole('button', { name: 'Fix 1 value first' }).isDisabled());
+  "a schema error blocks publishing and names the value": async (
+    page,
+    space,
+  ) => {
+    await space.send(
+      "PUT",
+      "/configs/shop/prod/schema",
+      { properties: { "pool.size": { type: "integer", maximum: 100 } } },
+      { "content-type": "application/schema+json" },
+    );
+    await release(space, { "pool.size": 20 });
+    await space.send("PATCH", "/configs/shop/prod/draft", { "pool.size": 999 });
+    await space.open(page, "configuration", "shop", "prod");
+    await page.getByRole("link", { name: "Review 1 change" }).click();
+    const item = page.locator(".changes li", { hasText: "pool.size" });
+    await item.getByRole("alert").waitFor();
+    assert.match(await item.getByRole("alert").textContent(), /100/);
+    assert.ok(
+      await page
+        .getByRole("button", { name: "Fix 1 value first" })
+        .isDisabled(),
+    );
   },
 
-  'a release goes out in steps, is paused, resumed and aborted': async (page, space) => {
-    await release(space, { colour: 'red' });
-    const sessions = await Promise.all(['a', 'b', 'c', 'd'].map(name => space.session(name)));
-    const report = version => Promise.all(sessions.map((session, at) => space.send('PUT', `/configs/shop/prod/clients/web-${at}`, { session, version, status: 'applied' })));
+  "a release goes out in steps, is paused, resumed and aborted": async (
+    page,
+    space,
+  ) => {
+    await release(space, { colour: "red" });
+    const sessions = await Promise.all(
+      ["a", "b", "c", "d"].map((name) => space.session(name)),
+    );
+    const report = (version) =>
+      Promise.all(
+        sessions.map((session, at) =>
+          space.send("PUT", `/configs/shop/prod/clients/web-${at}`, {
+            session,
+            version,
+            status: "applied",
+          }),
+        ),
+      );
     await report(1);
-    await space.send('PATCH', '/configs/shop/prod/draft', { colour: 'blue' });
-    await space.open(page, 'configuration', 'shop', 'prod', 'publish');
-    await page.getByText('Percent of 4 clients').waitFor();
-    await page.getByLabel('Message').fill('blue, slowly');
-    await page.getByRole('button', { name: 'Publish release 2' }).click();
-    await page.getByText('is rolling out').waitFor();
-    await page.getByRole('button', { name: 'Pause' }).click();
-    await page.getByText('is paused').waitFor();
-    await page.getByRole('button', { name: 'Resume' }).click();
-    await page.getByText('is rolling out').waitFor();
-    await page.getByRole('button', { name: 'Abort…' }).click();
-    await dialog(page).getByRole('button', { name: 'Abort the rollout' }).click();
-    await page.locator('.rollout').waitFor({ state: 'detached' });
+    await space.send("PATCH", "/configs/shop/prod/draft", { colour: "blue" });
+    await space.open(page, "configuration", "shop", "prod", "publish");
+    await page.getByText("Percent of 4 clients").waitFor();
+    await page.getByLabel("Message").fill("blue, slowly");
+    await page.getByRole("button", { name: "Publish release 2" }).click();
+    await page.getByText("is rolling out").waitFor();
+    await page.getByRole("button", { name: "Pause" }).click();
+    await page.getByText("is paused").waitFor();
+    await page.getByRole("button", { name: "Resume" }).click();
+    await page.getByText("is rolling out").waitFor();
+    await page.getByRole("button", { name: "Abort…" }).click();
+    await dialog(page)
+      .getByRole("button", { name: "Abort the rollout" })
+      .click();
+    await page.locator(".rollout").waitFor({ state: "detached" });
     // The next release does not contain the value that the rollback removed.
-    assert.deepEqual([await draft(space), await live(space)], [{ colour: 'red' }, { colour: 'red' }]);
+    assert.deepEqual(
+      [await draft(space), await live(space)],
+      [{ colour: "red" }, { colour: "red" }],
+    );
   },
 
-  'a halted release is not shown as live, and can be resumed, released to all or aborted': async (page, space) => {
-    await release(space, { attempts: 5 });
-    const session = await space.session('web-1'), report = body => space.send('PUT', '/configs/shop/prod/clients/web-1', { session, ...body });
-    await report({ version: 1, status: 'applied' });
-    const rollout = { on_failure: 'halt', steps: [{ percent: 100, min_acks: 1 }] };
-    await space.send('POST', '/configs/shop/prod/releases', { message: 'fewer', changes: { attempts: 2 }, rollout });
-    await report({ version: 2, status: 'failed', error: 'too few' });
-    await space.open(page, 'configuration', 'shop', 'prod');
-    const value = page.locator('.difference:visible', { hasText: 'release 2, halted' });
-    await value.waitFor();
-    assert.deepEqual(await value.locator('code').allTextContents(), ['5', '2']);
-    await space.open(page, 'configuration', 'shop', 'prod', 'releases', '2');
-    await details(page).getByText('Changes since release 1').waitFor();
-    assert.deepEqual(await details(page).getByRole('button').allTextContents(), ['Resume', 'Release to all…', 'Abort…']);
+  "a halted release is not shown as live, and can be resumed, released to all or aborted":
+    async (page, space) => {
+      await release(space, { attempts: 5 });
+      const session = await space.session("web-1"),
+        report = (body) =>
+          space.send("PUT", "/configs/shop/prod/clients/web-1", {
+            session,
+            ...body,
+          });
+      await report({ version: 1, status: "applied" });
+      const rollout = {
+        on_failure: "halt",
+        steps: [{ percent: 100, min_acks: 1 }],
+      };
+      await space.send("POST", "/configs/shop/prod/releases", {
+        message: "fewer",
+        changes: { attempts: 2 },
+        rollout,
+      });
+      await report({ version: 2, status: "failed", error: "too few" });
+      await space.open(page, "configuration", "shop", "prod");
+      const value = page.locator(".difference:visible", {
+        hasText: "release 2, halted",
+      });
+      await value.waitFor();
+      assert.deepEqual(await value.locator("code").allTextContents(), [
+        "5",
+        "2",
+      ]);
+      await space.open(page, "configuration", "shop", "prod", "releases", "2");
+      await details(page).getByText("Changes since release 1").waitFor();
+      assert.deepEqual(
+        await details(page).getByRole("button").allTextContents(),
+        ["Resume", "Release to all…", "Abort…"],
+      );
+    },
+
+  "rolling back shows the difference first": async (page, space) => {
+    await release(space, { colour: "red", size: 1 });
+    await release(space, { colour: "blue" }, "second");
+    await space.open(page, "configuration", "shop", "prod", "releases");
+    await page.locator(".row", { hasText: "second" }).getByRole("link").click();
+    await details(page)
+      .getByRole("button", { name: "Roll back to release 1…" })
+      .click();
+    assert.equal(await dialog(page).locator(".changes li").count(), 1);
+    assert.deepEqual(
+      [
+        await dialog(page).locator("del").textContent(),
+        await dialog(page).locator("ins").textContent(),
+      ],
+      ["blue", "red"],
+    );
+    await dialog(page)
+      .getByRole("button", { name: "Roll back", exact: true })
+      .click();
+    await page
+      .locator(".row", { hasText: "Roll back to release 1" })
+      .getByText("live")
+      .waitFor();
+    assert.deepEqual(await live(space), { colour: "red", size: 1 });
+    await space.open(page, "configuration", "shop", "prod", "releases", "3");
+    await details(page).getByText("Changes since release 2").waitFor();
+    assert.equal(
+      await details(page).getByRole("button").count(),
+      0,
+      "no way leads back to what was just taken back",
+    );
   },
 
-  'rolling back shows the difference first': async (page, space) => {
-    await release(space, { colour: 'red', size: 1 });
-    await release(space, { colour: 'blue' }, 'second');
-    await space.open(page, 'configuration', 'shop', 'prod', 'releases');
-    await page.locator('.row', { hasText: 'second' }).getByRole('link').click();
-    await details(page).getByRole('button', { name: 'Roll back to release 1…' }).click();
-    assert.equal(await dialog(page).locator('.changes li').count(), 1);
-    assert.deepEqual([await dialog(page).locator('del').textContent(), await dialog(page).locator('ins').textContent()], ['blue', 'red']);
-    await dialog(page).getByRole('button', { name: 'Roll back', exact: true }).click();
-    await page.locator('.row', { hasText: 'Roll back to release 1' }).getByText('live').waitFor();
-    assert.deepEqual(await live(space), { colour: 'red', size: 1 });
-    await space.open(page, 'configuration', 'shop', 'prod', 'releases', '3');
-    await details(page).getByText('Changes since release 2').waitFor();
-    assert.equal(await details(page).getByRole('button').count(), 0, 'no way leads back to what was just taken back');
-  },
-
-  'a flag is turned off, and other edits of the draft stay unpublished': async (page, space) => {
-    const flag = { state: 'ENABLED', variants: { on: true, off: false }, defaultVariant: 'on' };
-    await release(space, { 'new-checkout': flag, size: 1 });
-    await space.send('PATCH', '/configs/shop/prod/draft', { size: 2 });
-    await space.open(page, 'flags');
-    await page.locator('.row', { hasText: 'new-checkout' }).getByRole('link').click();
-    await details(page).getByRole('button', { name: 'Turn off for everyone…' }).click();
-    await dialog(page).getByRole('button', { name: 'Turn off' }).click();
-    await details(page).getByText('off for everyone.').waitFor();
-    const off = { ...flag, defaultVariant: 'off' };
-    assert.deepEqual([await live(space), await draft(space)], [{ 'new-checkout': off, size: 1 }, { 'new-checkout': off, size: 2 }]);
-    await details(page).getByRole('button', { name: 'Evaluate' }).click();
-    await details(page).getByText('false off').waitFor();
+  "a flag is turned off, and other edits of the draft stay unpublished": async (
+    page,
+    space,
+  ) => {
+    const flag = {
+      state: "ENABLED",
+      variants: { on: true, off: false },
+      defaultVariant: "on",
+    };
+    await release(space, { "new-checkout": flag, size: 1 });
+    await space.send("PATCH", "/configs/shop/prod/draft", { size: 2 });
+    await space.open(page, "flags");
+    await page
+      .locator(".row", { hasText: "new-checkout" })
+      .getByRole("link")
+      .click();
+    await details(page)
+      .getByRole("button", { name: "Turn off for everyone…" })
+      .click();
+    await dialog(page).getByRole("button", { name: "Turn off" }).click();
+    await details(page).getByText("off for everyone.").waitFor();
+    const off = { ...flag, defaultVariant: "off" };
+    assert.deepEqual(
+      [await live(space), await draft(space)],
+      [
+        { "new-checkout": off, size: 1 },
+        { "new-checkout": off, size: 2 },
+      ],
+    );
+    await details(page).getByRole("button", { name: "Evaluate" }).click();
+    await details(page).getByText("false off").waitFor();
   },
 };

@@ -1,41 +1,46 @@
 // Tests of the console while members are stopped. It must mark old data as old.
-import assert from 'node:assert/strict';
-import { control, members, until } from './members.mjs';
+import assert from "node:assert/strict";
+import { control, members, until } from "./members.mjs";
 
-const details = page => page.getByRole('complementary', { name: 'Details' });
+const details = (page) => page.getByRole("complementary", { name: "Details" });
 
 export const checks = {
-  'the member stops: a banner within 8 s, no lease counts down, and a link to the same view elsewhere': async (page, space) => {
-    await space.claim('orders', await space.session('billing-7'));
-    await space.open(page, 'locks', 'orders');
-    const left = () => details(page).locator('.left').textContent();
-    await until('the lease is shown', async () => /min|s/.test(await left()));
-    await control('stop', 'n1');
-    try {
-      const stopped = Date.now();
-      await page.getByText('No answer since').waitFor();
-      assert.ok(Date.now() - stopped < 8000);
-      const shown = await left(), end = Date.now() + 3000;
-      while (Date.now() < end) assert.equal(await left(), shown);
-      await page.locator('.lost').getByRole('link').first().click();
-      await details(page).getByText('Held by billing-7').waitFor();
-      assert.ok(members.slice(1).includes(new URL(page.url()).origin));
-    } finally {
-      await control('start', 'n1');
-    }
-  },
+  "the member stops: a banner within 8 s, no lease counts down, and a link to the same view elsewhere":
+    async (page, space) => {
+      await space.claim("orders", await space.session("billing-7"));
+      await space.open(page, "locks", "orders");
+      const left = () => details(page).locator(".left").textContent();
+      await until("the lease is shown", async () => /min|s/.test(await left()));
+      await control("stop", "n1");
+      try {
+        const stopped = Date.now();
+        await page.getByText("No answer since").waitFor();
+        assert.ok(Date.now() - stopped < 8000);
+        const shown = await left(),
+          end = Date.now() + 3000;
+        while (Date.now() < end) assert.equal(await left(), shown);
+        await page.locator(".lost").getByRole("link").first().click();
+        await details(page).getByText("Held by billing-7").waitFor();
+        assert.ok(members.slice(1).includes(new URL(page.url()).origin));
+      } finally {
+        await control("start", "n1");
+      }
+    },
 
-  'two of three members stop: no quorum': async (page, space) => {
-    await space.open(page, 'overview');
-    await page.getByText('All 3 members respond').waitFor();
-    await control('stop', 'n2', 'n3');
+  "two of three members stop: no quorum": async (page, space) => {
+    await space.open(page, "overview");
+    await page.getByText("All 3 members respond").waitFor();
+    await control("stop", "n2", "n3");
     try {
-      await page.getByRole('heading', { name: 'No quorum' }).waitFor();
-      await page.getByText('1 of 3 members responds; 2 are needed.').waitFor();
-      await page.locator('.attention').getByText('n3 does not respond').waitFor();
+      await page.getByRole("heading", { name: "No quorum" }).waitFor();
+      await page.getByText("1 of 3 members responds; 2 are needed.").waitFor();
+      await page
+        .locator(".attention")
+        .getByText("n3 does not respond")
+        .waitFor();
     } finally {
-      await control('start', 'n2', 'n3');
+      await control("start", "n2", "n3");
     }
-    await page.getByText('All 3 members respond').waitFor();
+    await page.getByText("All 3 members respond").waitFor();
   },
 };

@@ -1,52 +1,67 @@
 // Tests of keys in the console.
-import assert from 'node:assert/strict';
-import { send } from './members.mjs';
+import assert from "node:assert/strict";
+import { send } from "./members.mjs";
 
-const details = page => page.getByRole('complementary', { name: 'Details' });
+const details = (page) => page.getByRole("complementary", { name: "Details" });
 
 function key(space, name) {
-  const folder = `/${space.name}/kv/`, path = `/v1/kv/${encodeURIComponent(folder + name)}`;
-  return { open: page => space.open(page, 'keys', folder, folder + name), put: value => send('PUT', path, value, {}), get: async () => (await send('GET', path)).value };
+  const folder = `/${space.name}/kv/`,
+    path = `/v1/kv/${encodeURIComponent(folder + name)}`;
+  return {
+    open: (page) => space.open(page, "keys", folder, folder + name),
+    put: (value) => send("PUT", path, value, {}),
+    get: async () => (await send("GET", path)).value,
+  };
 }
 
 export const checks = {
-  'a key changed meanwhile: the conflict is shown, and nothing is lost': async (page, space) => {
-    const greeting = key(space, 'greeting');
-    await greeting.put('hello');
+  "a key changed meanwhile: the conflict is shown, and nothing is lost": async (
+    page,
+    space,
+  ) => {
+    const greeting = key(space, "greeting");
+    await greeting.put("hello");
     await greeting.open(page);
-    const field = details(page).getByLabel('Value');
-    await field.fill('good morning');
-    await greeting.put('hola');
-    await details(page).getByRole('alert').waitFor();
-    assert.match(await details(page).getByRole('alert').textContent(), /hola/);
-    assert.equal(await field.inputValue(), 'good morning');
-    assert.equal(await greeting.get(), 'hola');
-    await details(page).getByRole('button', { name: 'Overwrite' }).click();
-    await page.getByRole('status').getByText('Saved').waitFor();
-    assert.equal(await greeting.get(), 'good morning');
+    const field = details(page).getByLabel("Value");
+    await field.fill("good morning");
+    await greeting.put("hola");
+    await details(page).getByRole("alert").waitFor();
+    assert.match(await details(page).getByRole("alert").textContent(), /hola/);
+    assert.equal(await field.inputValue(), "good morning");
+    assert.equal(await greeting.get(), "hola");
+    await details(page).getByRole("button", { name: "Overwrite" }).click();
+    await page.getByRole("status").getByText("Saved").waitFor();
+    assert.equal(await greeting.get(), "good morning");
   },
 
-  'a deleted key comes back': async (page, space) => {
-    const greeting = key(space, 'greeting');
-    await greeting.put('hello');
+  "a deleted key comes back": async (page, space) => {
+    const greeting = key(space, "greeting");
+    await greeting.put("hello");
     await greeting.open(page);
-    await details(page).getByRole('button', { name: 'Delete' }).click();
-    await details(page).getByText('This key no longer exists.').waitFor();
-    await page.getByRole('button', { name: 'Undo' }).click();
-    await details(page).getByLabel('Value').waitFor();
-    assert.equal(await greeting.get(), 'hello');
+    await details(page).getByRole("button", { name: "Delete" }).click();
+    await details(page).getByText("This key no longer exists.").waitFor();
+    await page.getByRole("button", { name: "Undo" }).click();
+    await details(page).getByLabel("Value").waitFor();
+    assert.equal(await greeting.get(), "hello");
   },
 
-  'earlier values are there, up to the compaction': async (page, space) => {
-    const greeting = key(space, 'greeting');
+  "earlier values are there, up to the compaction": async (page, space) => {
+    const greeting = key(space, "greeting");
     const written = [];
-    for (const value of ['one', 'two', 'three', 'four']) written.push((await greeting.put(value)).mod_revision);
-    await send('POST', '/v3/kv/compaction', { revision: written[1], physical: true });
+    for (const value of ["one", "two", "three", "four"])
+      written.push((await greeting.put(value)).mod_revision);
+    await send("POST", "/v3/kv/compaction", {
+      revision: written[1],
+      physical: true,
+    });
     await greeting.open(page);
-    const old = details(page).locator('.versions li');
-    await old.getByText('Earlier values were compacted.').waitFor();
-    assert.deepEqual(await old.locator('code:nth-child(2)').allTextContents(), ['three', 'two']);
-    await old.getByRole('button', { name: 'Use this' }).last().click();
-    assert.equal(await details(page).getByLabel('Value').inputValue(), 'two');
+    const old = details(page).locator(".versions li");
+    await old.getByText("Earlier values were compacted.").waitFor();
+    assert.deepEqual(await old.locator("code:nth-child(2)").allTextContents(), [
+      "three",
+      "two",
+    ]);
+    await old.getByRole("button", { name: "Use this" }).last().click();
+    assert.equal(await details(page).getByLabel("Value").inputValue(), "two");
   },
 };

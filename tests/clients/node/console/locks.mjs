@@ -1,144 +1,228 @@
-// Tests of locks, elections and sessions in the console, also during quick changes.
-import assert from 'node:assert/strict';
-import { member, until } from './members.mjs';
+// Tests of locks, elections and sessions in the console, also during quick
+// changes.
+import assert from "node:assert/strict";
+import { member, until } from "./members.mjs";
 
 // Parts of a page: a row of the list, the details, and a dialog.
-const row = (page, name) => page.locator('.row', { hasText: name });
-const details = page => page.getByRole('complementary', { name: 'Details' });
-const dialog = page => page.getByRole('dialog');
+const row = (page, name) => page.locator(".row", { hasText: name });
+const details = (page) => page.getByRole("complementary", { name: "Details" });
+const dialog = (page) => page.getByRole("dialog");
 
-// Changes other locks than the displayed ones while `act` runs. `act` can read the number of changes.
+// Changes other locks than the displayed ones while `act` runs. `act` can read
+// the number of changes.
 async function during({ claim, send, session }, act) {
-  const holder = await session('busy');
-  let isOver = false, count = 0;
+  const holder = await session("busy");
+  let isOver = false,
+    count = 0;
   const change = async (_, from) => {
     for (let at = 0; !isOver; at++, count += 2) {
       const lock = `busy-${from}-${at % 10}`;
       await claim(lock, holder);
-      await send('DELETE', `/locks/${lock}/claims/${holder}`);
+      await send("DELETE", `/locks/${lock}/claims/${holder}`);
     }
   };
   const changes = Promise.all(Array.from({ length: 8 }, change));
-  try { await act(() => count); } finally { isOver = true; await changes; }
+  try {
+    await act(() => count);
+  } finally {
+    isOver = true;
+    await changes;
+  }
 }
 
 export const checks = {
-  'a lock is broken, and the next in line has it within a second': async (page, space) => {
-    const [holder, next] = [await space.session('billing-7'), await space.session('billing-3')];
-    await space.claim('orders', holder);
-    await space.claim('orders', next);
-    await space.open(page, 'locks');
-    await row(page, 'orders').getByRole('link').click();
-    await details(page).getByRole('button', { name: 'Break…' }).click();
-    await dialog(page).getByText('billing-7 loses the lock at once, and billing-3 gets it.').waitFor();
-    assert.equal(await dialog(page).locator(':focus').textContent(), 'Cancel');
-    const granted = space.send('GET', `/locks/orders/claims/${next}?wait=20s`).then(() => Date.now());
-    await dialog(page).getByRole('button', { name: 'Break the lock' }).click();
+  "a lock is broken, and the next in line has it within a second": async (
+    page,
+    space,
+  ) => {
+    const [holder, next] = [
+      await space.session("billing-7"),
+      await space.session("billing-3"),
+    ];
+    await space.claim("orders", holder);
+    await space.claim("orders", next);
+    await space.open(page, "locks");
+    await row(page, "orders").getByRole("link").click();
+    await details(page).getByRole("button", { name: "Break…" }).click();
+    await dialog(page)
+      .getByText("billing-7 loses the lock at once, and billing-3 gets it.")
+      .waitFor();
+    assert.equal(await dialog(page).locator(":focus").textContent(), "Cancel");
+    const granted = space
+      .send("GET", `/locks/orders/claims/${next}?wait=20s`)
+      .then(() => Date.now());
+    await dialog(page).getByRole("button", { name: "Break the lock" }).click();
     const clicked = Date.now();
-    assert.ok(await granted - clicked < 1000);
-    await details(page).getByText('Held by billing-3').waitFor();
-    await details(page).getByText('billing-3 took it').waitFor();
+    assert.ok((await granted) - clicked < 1000);
+    await details(page).getByText("Held by billing-3").waitFor();
+    await details(page).getByText("billing-3 took it").waitFor();
   },
 
-  'a holder is asked to release, and its stream has the reason': async (page, space) => {
-    const holder = await space.session('reports-1');
-    await space.claim('exports', holder);
+  "a holder is asked to release, and its stream has the reason": async (
+    page,
+    space,
+  ) => {
+    const holder = await space.session("reports-1");
+    await space.claim("exports", holder);
     const stop = new AbortController();
-    const stream = await fetch(`${member}${space.path}/sessions/${holder}/events`, { headers: { accept: 'text/event-stream' }, signal: stop.signal });
-    await space.open(page, 'locks', 'exports');
-    await details(page).getByRole('button', { name: 'Ask to release…' }).click();
-    await dialog(page).getByLabel('Reason').fill('the disk is full');
-    await dialog(page).getByRole('button', { name: 'Ask', exact: true }).click();
-    let heard = '';
-    for await (const part of stream.body.pipeThrough(new TextDecoderStream())) if ((heard += part).includes('revoke-requested')) break;
+    const stream = await fetch(
+      `${member}${space.path}/sessions/${holder}/events`,
+      { headers: { accept: "text/event-stream" }, signal: stop.signal },
+    );
+    await space.open(page, "locks", "exports");
+    await details(page)
+      .getByRole("button", { name: "Ask to release…" })
+      .click();
+    await dialog(page).getByLabel("Reason").fill("the disk is full");
+    await dialog(page)
+      .getByRole("button", { name: "Ask", exact: true })
+      .click();
+    let heard = "";
+    for await (const part of stream.body.pipeThrough(new TextDecoderStream()))
+      if ((heard += part).includes("revoke-requested")) break;
     stop.abort();
     assert.match(heard, /the disk is full/);
-    await page.getByText('Asked reports-1 to release exports.').waitFor();
+    await page.getByText("Asked reports-1 to release exports.").waitFor();
   },
 
-  'a leader is removed': async (page, space) => {
-    const [leader, next] = [await space.session('search-1'), await space.session('search-2')];
-    for (const [session, value] of [[leader, '10.0.0.1'], [next, '10.0.0.2']]) await space.send('PUT', `/elections/indexer/candidates/${session}`, { value });
-    await space.open(page, 'elections', 'indexer');
-    await details(page).getByRole('button', { name: 'Remove leader…' }).click();
-    await dialog(page).getByRole('button', { name: 'Remove the leader' }).click();
-    await details(page).getByText('search-2 has led').waitFor();
-    await details(page).getByText('10.0.0.2').waitFor();
+  "a leader is removed": async (page, space) => {
+    const [leader, next] = [
+      await space.session("search-1"),
+      await space.session("search-2"),
+    ];
+    for (const [session, value] of [
+      [leader, "10.0.0.1"],
+      [next, "10.0.0.2"],
+    ])
+      await space.send("PUT", `/elections/indexer/candidates/${session}`, {
+        value,
+      });
+    await space.open(page, "elections", "indexer");
+    await details(page).getByRole("button", { name: "Remove leader…" }).click();
+    await dialog(page)
+      .getByRole("button", { name: "Remove the leader" })
+      .click();
+    await details(page).getByText("search-2 has led").waitFor();
+    await details(page).getByText("10.0.0.2").waitFor();
   },
 
-  'a session with two claims is closed only after its name is typed': async (page, space) => {
-    const session = await space.session('cron-2');
-    for (const lock of ['one', 'two']) await space.claim(lock, session);
-    await space.open(page, 'sessions', session);
-    await details(page).getByRole('link', { name: 'two' }).waitFor();
-    await details(page).getByRole('button', { name: 'Close…' }).click();
-    const close = dialog(page).getByRole('button', { name: 'Close the session' });
+  "a session with two claims is closed only after its name is typed": async (
+    page,
+    space,
+  ) => {
+    const session = await space.session("cron-2");
+    for (const lock of ["one", "two"]) await space.claim(lock, session);
+    await space.open(page, "sessions", session);
+    await details(page).getByRole("link", { name: "two" }).waitFor();
+    await details(page).getByRole("button", { name: "Close…" }).click();
+    const close = dialog(page).getByRole("button", {
+      name: "Close the session",
+    });
     assert.ok(await close.isDisabled());
-    await page.keyboard.type('cron-2');
+    await page.keyboard.type("cron-2");
     await close.click();
-    await details(page).getByText('This session has ended').waitFor();
-    assert.equal((await space.send('GET', '/locks/one')).state, 'free');
+    await details(page).getByText("This session has ended").waitFor();
+    assert.equal((await space.send("GET", "/locks/one")).state, "free");
   },
 
-  'typing in a filter survives quick changes of the list': async (page, space) => {
-    const holder = await space.session('quiet');
-    for (const lock of ['invoices/one', 'invoices/two']) await space.claim(lock, holder);
-    await space.open(page, 'locks');
-    await row(page, 'invoices').first().waitFor();
-    await during(space, async changes => {
-      await page.getByRole('searchbox').click();
-      for (const letter of 'invoices/two') {
+  "typing in a filter survives quick changes of the list": async (
+    page,
+    space,
+  ) => {
+    const holder = await space.session("quiet");
+    for (const lock of ["invoices/one", "invoices/two"])
+      await space.claim(lock, holder);
+    await space.open(page, "locks");
+    await row(page, "invoices").first().waitFor();
+    await during(space, async (changes) => {
+      await page.getByRole("searchbox").click();
+      for (const letter of "invoices/two") {
         const before = changes();
         await page.keyboard.type(letter);
-        // There are more than 20 changes per second, unless the machine is busy.
-        await until('there are five more changes', () => changes() >= before + 5);
+        // There are more than 20 changes per second, unless the machine is
+        // busy.
+        await until(
+          "there are five more changes",
+          () => changes() >= before + 5,
+        );
       }
-      assert.equal(await page.getByRole('searchbox').inputValue(), 'invoices/two');
-      assert.ok(await page.getByRole('searchbox').evaluate(field => field === document.activeElement));
-      await until('one row is left', async () => await page.locator('.row').count() === 1);
+      assert.equal(
+        await page.getByRole("searchbox").inputValue(),
+        "invoices/two",
+      );
+      assert.ok(
+        await page
+          .getByRole("searchbox")
+          .evaluate((field) => field === document.activeElement),
+      );
+      await until(
+        "one row is left",
+        async () => (await page.locator(".row").count()) === 1,
+      );
     });
   },
 
-  'the row under the pointer stays for 5 s of changes': async (page, space) => {
-    const holder = await space.session('quiet');
+  "the row under the pointer stays for 5 s of changes": async (page, space) => {
+    const holder = await space.session("quiet");
     for (let at = 0; at < 4; at++) await space.claim(`busy-5-x${at}`, holder);
-    await space.open(page, 'locks');
-    const target = row(page, 'busy-5-x2');
+    await space.open(page, "locks");
+    const target = row(page, "busy-5-x2");
     await target.hover();
-    const place = () => target.evaluate(node => node.getBoundingClientRect().top);
-    const before = await place(), end = Date.now() + 5000;
+    const place = () =>
+      target.evaluate((node) => node.getBoundingClientRect().top);
+    const before = await place(),
+      end = Date.now() + 5000;
     await during(space, async () => {
       while (Date.now() < end) assert.equal(await place(), before);
       // Removed entries also stay, struck through.
-      await space.send('DELETE', `/locks/busy-5-x2/claims/${holder}`);
-      await page.locator('.row.gone', { hasText: 'busy-5-x2' }).waitFor();
+      await space.send("DELETE", `/locks/busy-5-x2/claims/${holder}`);
+      await page.locator(".row.gone", { hasText: "busy-5-x2" }).waitFor();
       assert.equal(await place(), before);
     });
     await page.mouse.move(0, 0);
-    await target.waitFor({ state: 'detached' });
+    await target.waitFor({ state: "detached" });
   },
 
-  '5,000 locks: fewer than 60 rows in the document, a drawing under 50 ms': async (page, space) => {
-    const holder = await space.session('hoarder');
-    const names = at => Array.from({ length: 50 }, (_, place) => `customers/${10_000 + at * 50 + place}`);
-    await Promise.all(Array.from({ length: 100 }, (_, at) => space.send('PUT', `/lock-sets/all-${at}/claims/${holder}`, { locks: names(at) })));
-    await space.open(page, 'locks');
-    await page.getByText('5,000').waitFor();
-    // This measures only the time of the page's thread, because other processes use the machine too.
-    const devtools = await page.context().newCDPSession(page);
-    await devtools.send('Performance.enable', { timeDomain: 'threadTicks' });
-    const spent = async () => (await devtools.send('Performance.getMetrics')).metrics.find(({ name }) => name === 'TaskDuration').value * 1000;
-    const before = await spent();
-    const rows = await page.evaluate(() => Array.from({ length: 20 }, (_, at) => {
-      const main = document.querySelector('main');
-      main.scrollTop = at * 9000;
-      main.dispatchEvent(new Event('scroll'));
-      return document.querySelectorAll('.row').length;
-    }));
-    const drawing = (await spent() - before) / rows.length;
-    assert.ok(drawing < 50, `${drawing} ms`);
-    assert.ok(Math.max(...rows) < 60, `${rows}`);
-    await page.locator('main').evaluate(main => { main.scrollTop = main.scrollHeight; });
-    await row(page, 'customers/14999').waitFor();
-  },
+  "5,000 locks: fewer than 60 rows in the document, a drawing under 50 ms":
+    async (page, space) => {
+      const holder = await space.session("hoarder");
+      const names = (at) =>
+        Array.from(
+          { length: 50 },
+          (_, place) => `customers/${10_000 + at * 50 + place}`,
+        );
+      await Promise.all(
+        Array.from({ length: 100 }, (_, at) =>
+          space.send("PUT", `/lock-sets/all-${at}/claims/${holder}`, {
+            locks: names(at),
+          }),
+        ),
+      );
+      await space.open(page, "locks");
+      await page.getByText("5,000").waitFor();
+      // This measures only the time of the page's thread, because other
+      // processes use the machine too.
+      const devtools = await page.context().newCDPSession(page);
+      await devtools.send("Performance.enable", { timeDomain: "threadTicks" });
+      const spent = async () =>
+        (await devtools.send("Performance.getMetrics")).metrics.find(
+          ({ name }) => name === "TaskDuration",
+        ).value * 1000;
+      const before = await spent();
+      const rows = await page.evaluate(() =>
+        Array.from({ length: 20 }, (_, at) => {
+          const main = document.querySelector("main");
+          main.scrollTop = at * 9000;
+          main.dispatchEvent(new Event("scroll"));
+          return document.querySelectorAll(".row").length;
+        }),
+      );
+      const drawing = ((await spent()) - before) / rows.length;
+      assert.ok(drawing < 50, `${drawing} ms`);
+      assert.ok(Math.max(...rows) < 60, `${rows}`);
+      await page.locator("main").evaluate((main) => {
+        main.scrollTop = main.scrollHeight;
+      });
+      await row(page, "customers/14999").waitFor();
+    },
 };

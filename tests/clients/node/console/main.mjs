@@ -1,32 +1,56 @@
-// Tests the console of three members at MEMBERS in a real browser without a window, on a large screen and on a phone. Each check has its own page and
-// namespace. ONLY selects the checks whose names contain its text. PICTURE is the file for a screenshot of a failure.
-import { checks as access, turnOn } from './access.mjs';
-import { browse, start } from './browser.mjs';
-import { checks as configuration } from './configuration.mjs';
-import { checks as failures } from './failures.mjs';
-import { checks as keys } from './keys.mjs';
-import { checks as locks } from './locks.mjs';
-import { origins, space } from './members.mjs';
-import { checks as views } from './views.mjs';
+// Tests the console of three members at MEMBERS in a real browser without a
+// window, on a large screen and on a phone. Each check has its own page and
+// namespace. ONLY selects the checks whose names contain its text. PICTURE is
+// the file for a screenshot of a failure.
+import { checks as access, turnOn } from "./access.mjs";
+import { browse, start } from "./browser.mjs";
+import { checks as configuration } from "./configuration.mjs";
+import { checks as failures } from "./failures.mjs";
+import { checks as keys } from "./keys.mjs";
+import { checks as locks } from "./locks.mjs";
+import { origins, space } from "./members.mjs";
+import { checks as views } from "./views.mjs";
 
 const sizes = { screen: [1440, 900], phone: [390, 844] };
 // The browser reports every refused request as an error.
-const refused = status => `the server responded with a status of ${status} `;
-const provoked = [refused(401), refused(404), refused(410), refused(412), refused(422)];
-const lost = ['net::ERR_', refused(503)];
+const refused = (status) => `the server responded with a status of ${status} `;
+const provoked = [
+  refused(401),
+  refused(404),
+  refused(410),
+  refused(412),
+  refused(422),
+];
+const lost = ["net::ERR_", refused(503)];
 
 const { browser, close } = await start();
-let failed = 0, count = 0;
+let failed = 0,
+  count = 0;
 
-const chosen = checks => Object.entries(checks).filter(([what]) => what.includes(process.env.ONLY ?? ''));
+const chosen = (checks) =>
+  Object.entries(checks).filter(([what]) =>
+    what.includes(process.env.ONLY ?? ""),
+  );
 
 async function run(checks, provokes = provoked) {
   for (const [what, check] of chosen(checks)) {
     for (const [screen, size] of Object.entries(sizes)) {
-      const began = Date.now(), own = space(`console-${process.pid}-${++count}`);
-      const verdict = await browse(browser, size, origins, page => check(page, own), provokes).then(() => 'ok', error => error);
-      console.log(`${verdict === 'ok' ? 'ok    ' : 'FAILED'} ${screen.padEnd(6)} ${what} (${((Date.now() - began) / 1000).toFixed(1)} s)`);
-      if (verdict === 'ok') continue;
+      const began = Date.now(),
+        own = space(`console-${process.pid}-${++count}`);
+      const verdict = await browse(
+        browser,
+        size,
+        origins,
+        (page) => check(page, own),
+        provokes,
+      ).then(
+        () => "ok",
+        (error) => error,
+      );
+      console.log(
+        `${verdict === "ok" ? "ok    " : "FAILED"} ${screen.padEnd(6)} ${what} (${((Date.now() - began) / 1000).toFixed(1)} s)`,
+      );
+      if (verdict === "ok") continue;
       failed++;
       console.log(verdict.stack);
     }
@@ -37,7 +61,8 @@ try {
   for (const checks of [locks, configuration, keys, views]) await run(checks);
   await run(failures, [...provoked, ...lost]);
   if (chosen(access).length) await turnOn();
-  // The etcd API refuses a wrong password, and a request without a user, with 400.
+  // The etcd API refuses a wrong password, and a request without a user,
+  // with 400.
   await run(access, [...provoked, refused(400)]);
 } finally {
   await close();

@@ -1,23 +1,41 @@
-// The members for the tests of the console, and a separate namespace for each test.
-import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
+// The members for the tests of the console, and a separate namespace for each
+// test.
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
 
-export const members = process.env.MEMBERS.split(',');
+export const members = process.env.MEMBERS.split(",");
 export const [member] = members;
 // Servers to which pages may send requests.
 export const origins = new Set(members);
-export const json = { 'content-type': 'application/json' };
+export const json = { "content-type": "application/json" };
 
 // Stops and starts `n1`, `n2` and `n3`, with the script that has started them.
-export const control = (...command) => promisify(execFile)(process.env.CLUSTER_SCRIPT, [...process.env.CLUSTER_OPTIONS.split(' '), ...command]);
+export const control = (...command) =>
+  promisify(execFile)(process.env.CLUSTER_SCRIPT, [
+    ...process.env.CLUSTER_OPTIONS.split(" "),
+    ...command,
+  ]);
 
 let token;
-export const signIn = found => { token = found; };
+export const signIn = (found) => {
+  token = found;
+};
 
 export async function send(method, path, body, headers = json, at = member) {
-  const content = body === undefined || typeof body === 'string' ? body : JSON.stringify(body);
-  const response = await fetch(at + path, { method, headers: { accept: 'application/json', ...headers, ...token && { authorization: `Bearer ${token}` } }, body: content });
+  const content =
+    body === undefined || typeof body === "string"
+      ? body
+      : JSON.stringify(body);
+  const response = await fetch(at + path, {
+    method,
+    headers: {
+      accept: "application/json",
+      ...headers,
+      ...(token && { authorization: `Bearer ${token}` }),
+    },
+    body: content,
+  });
   const text = await response.text();
   assert.ok(response.ok, `${method} ${path}: ${response.status} ${text}`);
   return text && JSON.parse(text);
@@ -26,12 +44,23 @@ export async function send(method, path, body, headers = json, at = member) {
 // Returns the requests that tests send in a namespace.
 export function space(name) {
   const path = `/v1/ns/${name}`;
-  const inside = (method, rest, body, headers) => send(method, path + rest, body, headers);
+  const inside = (method, rest, body, headers) =>
+    send(method, path + rest, body, headers);
   return {
-    name, path, send: inside,
-    session: async name => (await inside('POST', '/sessions', { ttl: '10m', name })).id,
-    claim: (lock, session, more) => inside('PUT', `/locks/${encodeURIComponent(lock)}/claims/${session}`, { keep_place: true, ...more }),
-    open: (page, view, ...parts) => page.goto(`${member}/console#/${[name, view, ...parts].map(encodeURIComponent).join('/')}`),
+    name,
+    path,
+    send: inside,
+    session: async (name) =>
+      (await inside("POST", "/sessions", { ttl: "10m", name })).id,
+    claim: (lock, session, more) =>
+      inside("PUT", `/locks/${encodeURIComponent(lock)}/claims/${session}`, {
+        keep_place: true,
+        ...more,
+      }),
+    open: (page, view, ...parts) =>
+      page.goto(
+        `${member}/console#/${[name, view, ...parts].map(encodeURIComponent).join("/")}`,
+      ),
   };
 }
 
@@ -39,7 +68,7 @@ export function space(name) {
 export async function until(what, isSo, ms = 15_000) {
   for (const end = Date.now() + ms; Date.now() < end;) {
     if (await isSo()) return;
-    await new Promise(wake => setTimeout(wake, 25));
+    await new Promise((wake) => setTimeout(wake, 25));
   }
   assert.fail(`not within ${ms} ms: ${what}`);
 }

@@ -1,43 +1,78 @@
-// Tests for all views: keyboard, accessibility, the width of the screen, and that the console shows stored data only as
-// text.
-import assert from 'node:assert/strict';
-import http from 'node:http';
-import { audit, fits } from './browser.mjs';
-import { member, origins, send } from './members.mjs';
+// Tests for all views: keyboard, accessibility, the width of the screen, and
+// that the console shows stored data only as text.
+import assert from "node:assert/strict";
+import http from "node:http";
+import { audit, fits } from "./browser.mjs";
+import { member, origins, send } from "./members.mjs";
 
-const details = page => page.getByRole('complementary', { name: 'Details' });
-const script = '<img src=x onerror=alert(1)>';
+const details = (page) => page.getByRole("complementary", { name: "Details" });
+const script = "<img src=x onerror=alert(1)>";
 
 // Creates one object of each kind. Returns the addresses of their details.
 async function furnish(space) {
-  const [holder, next] = [await space.session(script), await space.session('next')];
+  const [holder, next] = [
+    await space.session(script),
+    await space.session("next"),
+  ];
   await space.claim(script, holder, { meta: { job: script } });
   await space.claim(script, next);
-  for (const session of [holder, next]) await space.send('PUT', `/elections/shards/candidates/${session}`, { value: script });
-  await space.send('PUT', '/semaphores/workers', { limit: 3 });
-  await space.send('PUT', `/semaphores/workers/claims/${holder}`, {});
-  await space.send('PUT', '/schedules/nightly', { cron: '0 3 * * *' });
-  await space.send('POST', '/queues/jobs/messages', script, {});
-  const flag = { state: 'ENABLED', variants: { on: true, off: false }, defaultVariant: 'on' };
-  await space.send('PATCH', '/configs/shop/prod/draft', { flag, text: script });
-  await space.send('POST', '/configs/shop/prod/releases', { message: script });
-  await space.send('PUT', '/configs/shop/prod/clients/web-1', { session: holder, version: 1, status: 'failed', error: script });
-  await space.send('PATCH', '/configs/shop/prod/draft', { text: 'plain', size: 5 });
+  for (const session of [holder, next])
+    await space.send("PUT", `/elections/shards/candidates/${session}`, {
+      value: script,
+    });
+  await space.send("PUT", "/semaphores/workers", { limit: 3 });
+  await space.send("PUT", `/semaphores/workers/claims/${holder}`, {});
+  await space.send("PUT", "/schedules/nightly", { cron: "0 3 * * *" });
+  await space.send("POST", "/queues/jobs/messages", script, {});
+  const flag = {
+    state: "ENABLED",
+    variants: { on: true, off: false },
+    defaultVariant: "on",
+  };
+  await space.send("PATCH", "/configs/shop/prod/draft", { flag, text: script });
+  await space.send("POST", "/configs/shop/prod/releases", { message: script });
+  await space.send("PUT", "/configs/shop/prod/clients/web-1", {
+    session: holder,
+    version: 1,
+    status: "failed",
+    error: script,
+  });
+  await space.send("PATCH", "/configs/shop/prod/draft", {
+    text: "plain",
+    size: 5,
+  });
   const folder = `/${space.name}/kv/`;
-  await send('PUT', `/v1/kv/${encodeURIComponent(`${folder}greeting`)}`, script, {});
+  await send(
+    "PUT",
+    `/v1/kv/${encodeURIComponent(`${folder}greeting`)}`,
+    script,
+    {},
+  );
   return [
-    ['overview'], ['locks', script], ['elections', 'shards'], ['sessions', holder], ['queues', 'semaphores/workers'], ['queues', 'schedules/nightly'],
-    ['configuration'], ['configuration', 'shop', 'prod', 'values', 'text'], ['configuration', 'shop', 'prod', 'releases', '1'],
-    ['configuration', 'shop', 'prod', 'clients'], ['configuration', 'shop', 'prod', 'schema'], ['configuration', 'shop', 'prod', 'publish'],
-    ['flags', 'shop', 'prod', 'flag'], ['keys', folder, `${folder}greeting`], ['access'], ['reference', 'createLockClaim'],
+    ["overview"],
+    ["locks", script],
+    ["elections", "shards"],
+    ["sessions", holder],
+    ["queues", "semaphores/workers"],
+    ["queues", "schedules/nightly"],
+    ["configuration"],
+    ["configuration", "shop", "prod", "values", "text"],
+    ["configuration", "shop", "prod", "releases", "1"],
+    ["configuration", "shop", "prod", "clients"],
+    ["configuration", "shop", "prod", "schema"],
+    ["configuration", "shop", "prod", "publish"],
+    ["flags", "shop", "prod", "flag"],
+    ["keys", folder, `${folder}greeting`],
+    ["access"],
+    ["reference", "createLockClaim"],
   ];
 }
 
 // Waits until no request is in progress.
 async function settled(page) {
-  await page.locator('.list').waitFor();
-  await page.locator('.loading').waitFor({ state: 'detached' });
-  await page.getByText('Loading…').waitFor({ state: 'detached' });
+  await page.locator(".list").waitFor();
+  await page.locator(".loading").waitFor({ state: "detached" });
+  await page.getByText("Loading…").waitFor({ state: "detached" });
 }
 
 // Starts a proxy that adds a prefix to the paths of the member.
@@ -45,67 +80,95 @@ async function proxy(path) {
   const server = http.createServer((request, response) => {
     const { method, headers, url } = request;
     if (!url.startsWith(path)) return response.writeHead(404).end();
-    const passed = http.request(member + url.slice(path.length), { method, headers }, answer => {
-      response.writeHead(answer.statusCode, answer.headers);
-      answer.pipe(response);
-    });
-    response.on('close', () => passed.destroy());
-    passed.on('error', () => response.destroy());
+    const passed = http.request(
+      member + url.slice(path.length),
+      { method, headers },
+      (answer) => {
+        response.writeHead(answer.statusCode, answer.headers);
+        answer.pipe(response);
+      },
+    );
+    response.on("close", () => passed.destroy());
+    passed.on("error", () => response.destroy());
     request.pipe(passed);
   });
-  await new Promise(done => { server.listen(0, '127.0.0.1', done); });
+  await new Promise((done) => {
+    server.listen(0, "127.0.0.1", done);
+  });
   const origin = `http://127.0.0.1:${server.address().port}`;
   origins.add(origin);
-  return { address: origin + path, close: () => { server.closeAllConnections(); server.close(); } };
+  return {
+    address: origin + path,
+    close: () => {
+      server.closeAllConnections();
+      server.close();
+    },
+  };
 }
 
 export const checks = {
-  'the pages work behind a proxy that puts a path before it': async (page, space) => {
-    await space.claim('orders', await space.session('billing-7'));
-    const { address, close } = await proxy('/ops/quorate');
+  "the pages work behind a proxy that puts a path before it": async (
+    page,
+    space,
+  ) => {
+    await space.claim("orders", await space.session("billing-7"));
+    const { address, close } = await proxy("/ops/quorate");
     try {
       await page.goto(`${address}/`);
-      await page.getByRole('link', { name: 'Open the console' }).click();
-      await page.getByText('All 3 members respond').waitFor();
+      await page.getByRole("link", { name: "Open the console" }).click();
+      await page.getByText("All 3 members respond").waitFor();
       await page.goto(`${address}/console#/${space.name}/locks/orders`);
-      await details(page).getByText('Held by billing-7').waitFor();
+      await details(page).getByText("Held by billing-7").waitFor();
       await page.goto(`${address}/docs`);
-      await page.getByRole('heading', { name: 'API', exact: true }).waitFor();
+      await page.getByRole("heading", { name: "API", exact: true }).waitFor();
       await page.goto(`${address}/problems`);
-      await page.getByRole('link', { name: 'The lock is held' }).click();
-      await page.getByText('409').waitFor();
+      await page.getByRole("link", { name: "The lock is held" }).click();
+      await page.getByText("409").waitFor();
     } finally {
       close();
     }
   },
 
-  'a lock is taken and released in the API view, which shows every operation': async (page, space) => {
-    const { paths } = await send('GET', '/openapi.json');
-    const verbs = ['get', 'put', 'post', 'patch', 'delete'];
-    const count = Object.values(paths).flatMap(path => Object.keys(path).filter(verb => verbs.includes(verb))).length;
-    await page.goto(`${member}/docs`);
-    await page.getByText(String(count), { exact: true }).waitFor();
-    await space.open(page, 'reference', 'createLockClaim');
-    await details(page).getByRole('button', { name: 'Run in' }).click();
-    await details(page).locator('output', { hasText: '"state": "held"' }).waitFor();
-    assert.equal((await space.send('GET', '/locks/backup')).state, 'held');
-    await page.evaluate(address => { location.hash = address; }, `#/${space.name}/reference/releaseLock`);
-    await details(page).getByText('DELETE /locks/').waitFor();
-    await details(page).getByRole('button', { name: 'Run in' }).click();
-    await details(page).locator('output', { hasText: 'Done' }).waitFor();
-    assert.equal((await space.send('GET', '/locks/backup')).state, 'free');
-  },
+  "a lock is taken and released in the API view, which shows every operation":
+    async (page, space) => {
+      const { paths } = await send("GET", "/openapi.json");
+      const verbs = ["get", "put", "post", "patch", "delete"];
+      const count = Object.values(paths).flatMap((path) =>
+        Object.keys(path).filter((verb) => verbs.includes(verb)),
+      ).length;
+      await page.goto(`${member}/docs`);
+      await page.getByText(String(count), { exact: true }).waitFor();
+      await space.open(page, "reference", "createLockClaim");
+      await details(page).getByRole("button", { name: "Run in" }).click();
+      await details(page)
+        .locator("output", { hasText: '"state": "held"' })
+        .waitFor();
+      assert.equal((await space.send("GET", "/locks/backup")).state, "held");
+      await page.evaluate((address) => {
+        location.hash = address;
+      }, `#/${space.name}/reference/releaseLock`);
+      await details(page).getByText("DELETE /locks/").waitFor();
+      await details(page).getByRole("button", { name: "Run in" }).click();
+      await details(page).locator("output", { hasText: "Done" }).waitFor();
+      assert.equal((await space.send("GET", "/locks/backup")).state, "free");
+    },
 
-  'an event source opens a stream with a ticket': async (page, space) => {
-    await space.claim('orders', await space.session('billing-7'));
-    await space.open(page, 'locks');
-    const heard = await page.evaluate(async stream => {
-      const headers = { 'content-type': 'application/json' };
-      const ticket = await (await fetch('/v1/stream-tickets', { method: 'POST', headers, body: JSON.stringify({ stream }) })).json();
+  "an event source opens a stream with a ticket": async (page, space) => {
+    await space.claim("orders", await space.session("billing-7"));
+    await space.open(page, "locks");
+    const heard = await page.evaluate(async (stream) => {
+      const headers = { "content-type": "application/json" };
+      const ticket = await (
+        await fetch("/v1/stream-tickets", {
+          method: "POST",
+          headers,
+          body: JSON.stringify({ stream }),
+        })
+      ).json();
       const source = new EventSource(ticket.url);
       const event = await new Promise((resolve, reject) => {
-        source.addEventListener('snapshot', resolve);
-        source.addEventListener('error', reject);
+        source.addEventListener("snapshot", resolve);
+        source.addEventListener("error", reject);
       });
       source.close();
       return JSON.parse(event.data).items.length;
@@ -113,74 +176,90 @@ export const checks = {
     assert.equal(heard, 1);
   },
 
-  'everything can be done by keyboard alone': async (page, space) => {
+  "everything can be done by keyboard alone": async (page, space) => {
     const views = await furnish(space);
     for (const [view, ...parts] of views) {
       await space.open(page, view, ...parts);
       await settled(page);
-      const unreachable = await page.evaluate(() => [...document.querySelectorAll('*')]
-        .filter(node => node.onclick && !node.matches('a[href], button, input, dialog')).map(node => node.outerHTML));
+      const unreachable = await page.evaluate(() =>
+        [...document.querySelectorAll("*")]
+          .filter(
+            (node) =>
+              node.onclick && !node.matches("a[href], button, input, dialog"),
+          )
+          .map((node) => node.outerHTML),
+      );
       assert.deepEqual(unreachable, []);
     }
-    const press = async (...keys) => { for (const key of keys) await page.keyboard.press(key); };
-    await press('g', 'l');
-    await page.getByRole('heading', { name: 'Locks', exact: true }).waitFor();
-    await page.locator('.row').first().waitFor();
-    await press('j', 'Enter');
-    await details(page).getByRole('button', { name: 'Break…' }).focus();
-    await press('Enter');
-    await page.getByRole('dialog').waitFor();
-    await press('Tab', 'Enter');
-    await page.getByText('Broke').waitFor();
-    await press('Escape');
-    await details(page).waitFor({ state: 'detached' });
-    assert.ok(await page.evaluate(() => document.activeElement.closest('.row')));
-    await press('Control+k');
-    await page.getByRole('combobox', { name: 'Search' }).waitFor();
-    await page.keyboard.type('shards');
-    await page.getByRole('option', { name: 'shards Election' }).waitFor();
-    await press('Enter');
-    await details(page).getByRole('button', { name: 'Remove leader…' }).waitFor();
+    const press = async (...keys) => {
+      for (const key of keys) await page.keyboard.press(key);
+    };
+    await press("g", "l");
+    await page.getByRole("heading", { name: "Locks", exact: true }).waitFor();
+    await page.locator(".row").first().waitFor();
+    await press("j", "Enter");
+    await details(page).getByRole("button", { name: "Break…" }).focus();
+    await press("Enter");
+    await page.getByRole("dialog").waitFor();
+    await press("Tab", "Enter");
+    await page.getByText("Broke").waitFor();
+    await press("Escape");
+    await details(page).waitFor({ state: "detached" });
+    assert.ok(
+      await page.evaluate(() => document.activeElement.closest(".row")),
+    );
+    await press("Control+k");
+    await page.getByRole("combobox", { name: "Search" }).waitFor();
+    await page.keyboard.type("shards");
+    await page.getByRole("option", { name: "shards Election" }).waitFor();
+    await press("Enter");
+    await details(page)
+      .getByRole("button", { name: "Remove leader…" })
+      .waitFor();
   },
 
-  'axe finds nothing, in light and dark, and no page is wider than the screen': async (page, space) => {
-    const views = await furnish(space), found = [];
-    for (const colorScheme of ['light', 'dark']) {
-      await page.emulateMedia({ colorScheme });
-      // In the dark scheme only the colours differ, so only their contrast is checked.
-      const rules = colorScheme === 'dark' ? ['color-contrast'] : undefined;
-      const look = async what => {
-        await fits(page);
-        for (const problem of await audit(page, rules)) found.push(`${what}, ${colorScheme}: ${problem}`);
-      };
-      for (const [view, ...parts] of [...views, ['locks', 'nothing']]) {
-        await space.open(page, view, ...parts);
-        await settled(page);
-        await look([view, ...parts].join(' '));
+  "axe finds nothing, in light and dark, and no page is wider than the screen":
+    async (page, space) => {
+      const views = await furnish(space),
+        found = [];
+      for (const colorScheme of ["light", "dark"]) {
+        await page.emulateMedia({ colorScheme });
+        // In the dark scheme only the colours differ, so only their contrast is
+        // checked.
+        const rules = colorScheme === "dark" ? ["color-contrast"] : undefined;
+        const look = async (what) => {
+          await fits(page);
+          for (const problem of await audit(page, rules))
+            found.push(`${what}, ${colorScheme}: ${problem}`);
+        };
+        for (const [view, ...parts] of [...views, ["locks", "nothing"]]) {
+          await space.open(page, view, ...parts);
+          await settled(page);
+          await look([view, ...parts].join(" "));
+        }
+        await space.open(page, "locks", script);
+        await details(page).getByRole("button", { name: "Break…" }).click();
+        await look("a dialog");
+        await page.keyboard.press("Escape");
+        await page.keyboard.press("Control+k");
+        await page.keyboard.type("s");
+        await page.getByRole("listbox").getByRole("option").first().waitFor();
+        await look("the search");
+        for (const path of ["/", "/problems", "/problems/lock-held"]) {
+          await page.goto(member + path);
+          await look(path);
+        }
       }
-      await space.open(page, 'locks', script);
-      await details(page).getByRole('button', { name: 'Break…' }).click();
-      await look('a dialog');
-      await page.keyboard.press('Escape');
-      await page.keyboard.press('Control+k');
-      await page.keyboard.type('s');
-      await page.getByRole('listbox').getByRole('option').first().waitFor();
-      await look('the search');
-      for (const path of ['/', '/problems', '/problems/lock-held']) {
-        await page.goto(member + path);
-        await look(path);
-      }
-    }
-    assert.deepEqual(found, []);
-  },
+      assert.deepEqual(found, []);
+    },
 
-  'a lock named like markup is shown as text': async (page, space) => {
+  "a lock named like markup is shown as text": async (page, space) => {
     for (const [view, ...parts] of await furnish(space)) {
       await space.open(page, view, ...parts);
       await settled(page);
-      assert.equal(await page.locator('img').count(), 0);
+      assert.equal(await page.locator("img").count(), 0);
     }
-    await space.open(page, 'locks');
-    await page.locator('.row').getByText(script).first().waitFor();
+    await space.open(page, "locks");
+    await page.locator(".row").getByText(script).first().waitFor();
   },
 };
