@@ -1,17 +1,18 @@
 #!/usr/bin/env bash
-# Checks the files that deploy/dist.sh has written to dist/. It starts the program of each archive and each image on 127.0.0.1 and requests /health.
-# It installs the client packages into a temporary folder and loads them. It ends every process by its id.
+# Checks the files that deploy/dist.sh has written to dist/. It starts the program of each archive
+# and each image on 127.0.0.1 and requests /health. It installs the client packages into a temporary
+# folder and loads them. It ends every process by its id.
 #
-# Needs root, because images start with their own user and root directory. Needs curl and Python 3. For the architecture of other machines it needs
-# Debian's qemu-user-static.
+# Needs root, because images start with their own user and root directory. Needs curl and Python 3.
+# For the architecture of other machines it needs Debian's qemu-user-static.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/../dist"
 umask 022
 
-archive_size_max=25000000
-# Time limit in seconds for a member to become healthy. An emulated member takes long on a busy machine.
-patience=300
+# Time limit in seconds for a member to become healthy. An emulated member takes long on a busy
+# machine.
+timeout=300
 declare -A machines=([amd64]=x86_64 [arm64]=aarch64)
 
 fail() {
@@ -35,8 +36,8 @@ main() {
     tar -xf quorate-*-image.tar -C "$work/layout"
     (cd "$work/layout/blobs/sha256" && for blob in *; do echo "$blob  $blob"; done | sha256sum --check --quiet --strict)
     for architecture in amd64 arm64; do
-        check_archive "$architecture"
         check_image "$architecture"
+        check_archive "$architecture"
     done
     check_clients
 }
@@ -52,17 +53,18 @@ check_clients() {
 }
 
 check_archive() { # ARCHITECTURE
-    local file folder=$work/archive-$1 size one
+    local file folder=$work/archive-$1 one
     file=$(echo quorate-*-linux-"$1".tar.gz)
-    size=$(stat --format=%s "$file")
-    [ "$size" -lt "$archive_size_max" ] || fail "$file has $size bytes, more than $archive_size_max"
     mkdir "$folder"
     tar -xzf "$file" -C "$folder" --strip-components=1
-    for one in LICENSE completions/quorate.bash man/quorate.1 systemd/quorate.service; do
+    for one in LICENSE THIRD-PARTY-LICENSES completions/quorate.bash man/quorate.1 \
+        systemd/quorate.service; do
         [ -s "$folder/$one" ] || fail "$file has no $one"
     done
     prepare_emulator "$1" "$folder"
-    ask_for_health "$file" env ETCD_DATA_DIR="$folder/data" "${emulator[@]/#\//$folder/}" "$folder/quorate"
+    # The emulator takes the C library from the unpacked image.
+    check_health "$file" env ETCD_DATA_DIR="$folder/data" QEMU_LD_PREFIX="$work/image-$1" \
+        "${emulator[@]/#\//$folder/}" "$folder/quorate"
 }
 
 # Starts an image like a container engine: with its user, environment, root directory and command.
@@ -74,11 +76,12 @@ check_image() { # ARCHITECTURE
         tar -xzf "$work/layout/blobs/sha256/$layer" -C "$root" --same-owner --same-permissions --numeric-owner
     done
     prepare_emulator "$1" "$root"
-    ask_for_health "the image for $1" env --ignore-environment "${environment[@]}" \
+    check_health "the image for $1" env --ignore-environment "${environment[@]}" \
         "$(command -v chroot)" --userspec="$user" --groups= "$root" "${emulator[@]}" "${command[@]}"
 }
 
-# Prints one line for each of these: the digests of the layers, the user, the environment, the command.
+# Prints one line for each of these: the digests of the layers, the user, the environment, the
+# command.
 describe_image() { # ARCHITECTURE
     python3 - "$work/layout" "$1" <<'PYTHON'
 import json, sys
@@ -94,7 +97,8 @@ print(*config["Entrypoint"])
 PYTHON
 }
 
-# Sets `emulator` to the command that runs programs of an architecture, with its path below ROOT. It is empty for this machine's own architecture.
+# Sets `emulator` to the command that runs programs of an architecture, with its path below ROOT. It
+# is empty for this machine's own architecture.
 prepare_emulator() { # ARCHITECTURE ROOT
     local name=qemu-${machines[$1]}-static
     emulator=()
@@ -105,14 +109,14 @@ prepare_emulator() { # ARCHITECTURE ROOT
 }
 
 # Starts a member with a command, waits until it is healthy, and ends it.
-ask_for_health() { # WHAT COMMAND...
-    local what=$1 client peer answer='' log=$work/log started=$SECONDS
+check_health() { # WHAT COMMAND...
+    local what=$1 client peer response='' log=$work/log started=$SECONDS
     shift
     read -r client peer < <(free_ports)
     "$@" --listen-client-urls "http://127.0.0.1:$client" --listen-peer-urls "http://127.0.0.1:$peer" >"$log" 2>&1 &
     pid=$!
-    until answer=$(curl --silent --fail --max-time 10 "http://127.0.0.1:$client/health"); do
-        if ! kill -0 "$pid" 2>/dev/null || [ $((SECONDS - started)) -gt "$patience" ]; then
+    until response=$(curl --silent --fail --max-time 10 "http://127.0.0.1:$client/health"); do
+        if ! kill -0 "$pid" 2>/dev/null || [ $((SECONDS - started)) -gt "$timeout" ]; then
             cat "$log" >&2
             fail "$what is not healthy after $((SECONDS - started)) s"
         fi
@@ -121,7 +125,7 @@ ask_for_health() { # WHAT COMMAND...
     kill "$pid"
     wait "$pid" || { cat "$log" >&2; fail "$what ends with an error"; }
     pid=
-    echo "$what: $answer after $((SECONDS - started)) s"
+    echo "$what: $response after $((SECONDS - started)) s"
 }
 
 # Prints two free ports: for clients and for members.

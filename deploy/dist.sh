@@ -1,34 +1,34 @@
 #!/usr/bin/env bash
-# Builds the files of a release in dist/: for each architecture an archive and the program's debug information; an OCI image; the client packages for
-# Python, Node.js and Java; the list of all crates in the program (SBOM); and checksums. The programs are static, so they run on every distribution.
+# Builds the files of a release in dist/: for each architecture an archive and the program's debug
+# information; an OCI image; the client packages for Python, Node.js and Java; the list of all
+# crates in the program (SBOM); and checksums. The programs use glibc, as those of the tests do.
 #
-# Needs Linux, git, Rust from rustup, Python 3 with pip, npm and Maven. It installs all other tools into target/tools, with the versions below. The
-# same commit gives the same files: times come from the commit, and the programs contain no path of this machine. To test this script, use
-# DIST_PROFILE=release: it takes minutes instead of most of an hour.
+# Needs Debian, whose C library the image gets, and git, Rust from rustup, Python 3, npm and Maven.
+# It installs all other tools into the user's cache. The times in all files come from the commit. To
+# test this script, use DIST_PROFILE=release: it takes minutes instead of most of an hour.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
 umask 022
+. deploy/zig.sh
 
-python_packages=(cargo-zigbuild==0.24.1 ziglang==0.15.2 zstandard==0.26.0 certifi==2026.10.19.post1 setuptools==80.9.0)
+python_packages=(zstandard==0.26.0 certifi==2026.10.19.post1 setuptools==80.9.0)
 cargo_packages=(cargo-cyclonedx@0.5.10)
 architectures=(amd64 arm64)
-declare -A targets=([amd64]=x86_64-unknown-linux-musl [arm64]=aarch64-unknown-linux-musl)
+declare -A targets=([amd64]=x86_64-unknown-linux-gnu [arm64]=aarch64-unknown-linux-gnu)
+# Zig links for this release, the oldest that Rust supports. The programs run with all later ones.
+glibc=2.17
 
 profile=${DIST_PROFILE:-dist}
 version=$(cargo pkgid | sed 's/.*[#@]//')
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export SOURCE_DATE_EPOCH
 
-tools=$PWD/target/tools
-export PATH=$tools/python/bin:$tools/bin:$PATH PYTHONPATH=$tools/python
-export CARGO_ZIGBUILD_CACHE_DIR=$tools/zigbuild ZIG_GLOBAL_CACHE_DIR=$tools/zig-cache
-
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 main() {
-    local architecture programs=()
+    local architecture folders=()
     install_tools
     compile
     rm -rf dist
@@ -36,9 +36,9 @@ main() {
     write_common_files
     for architecture in "${architectures[@]}"; do
         pack "$architecture"
-        programs+=("$architecture=$work/quorate-$version-linux-$architecture/quorate")
+        folders+=("$architecture=$work/quorate-$version-linux-$architecture")
     done
-    deploy/image.sh "dist/quorate-$version-image.tar" "$version" "$(python3 -m certifi)" "${programs[@]}"
+    deploy/image.sh "dist/quorate-$version-image.tar" "$version" "$(python3 -m certifi)" "${folders[@]}"
     pack_clients
     write_sbom
     (cd dist && sha256sum -- * >"$work/SHA256SUMS" && mv "$work/SHA256SUMS" .)
@@ -46,30 +46,25 @@ main() {
 }
 
 install_tools() {
-    local wanted="${python_packages[*]} ${cargo_packages[*]}"
-    [ "$(cat "$tools/installed" 2>/dev/null)" != "$wanted" ] || return 0
-    echo "installing $wanted"
-    rm -rf "$tools"
-    python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --target "$tools/python" "${python_packages[@]}"
-    # The tools are compiled without optimisation, because their compilation takes longer than their use.
+    pip install --quiet --disable-pip-version-check "${python_packages[@]}"
+    # The tools are compiled without optimisation, because their compilation takes longer than their
+    # use.
     cargo install --quiet --debug --locked --root "$tools" "${cargo_packages[@]}"
-    echo "$wanted" >"$tools/installed"
 }
 
 # Compiles the program for all targets in one call, so that their long last steps run in parallel.
 compile() {
-    local registry rust_flags=--remap-path-prefix=$PWD=/quorate c_flags=-ffile-prefix-map=$PWD=/quorate
+    local registry versioned=("${targets[@]/%/.$glibc}")
+    local rust_flags="'--remap-path-prefix=$PWD=/quorate'" c_flags=-ffile-prefix-map=$PWD=/quorate
     rustup --quiet target add "${targets[@]}"
     cargo fetch --locked
     for registry in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*; do
-        rust_flags+=$'\x1f'--remap-path-prefix=$registry=/crates
+        rust_flags+=", '--remap-path-prefix=$registry=/crates'"
         c_flags+=" -ffile-prefix-map=$registry=/crates"
     done
-    # Zig compiles only the C code. Rust's own linker and C library do the rest, because Zig would compile a C library that contains paths of this
-    # machine.
-    export CARGO_TARGET_X86_64_UNKNOWN_LINUX_MUSL_LINKER=rust-lld CARGO_TARGET_AARCH64_UNKNOWN_LINUX_MUSL_LINKER=rust-lld
-    CARGO_ENCODED_RUSTFLAGS=$rust_flags TARGET_CFLAGS=$c_flags CARGO_INCREMENTAL=0 \
-        cargo zigbuild --locked --package quorate --profile "$profile" "${targets[@]/#/--target=}"
+    # --config adds to the flags of .cargo/config.toml. RUSTFLAGS would replace them.
+    TARGET_CFLAGS=$c_flags cargo zigbuild --config "build.rustflags=[$rust_flags]" --locked \
+        --package quorate --profile "$profile" "${versioned[@]/#/--target=}"
 }
 
 compiled() { # ARCHITECTURE
@@ -88,9 +83,11 @@ write_common_files() {
     "$program" completion zsh >"$work/common/completions/_quorate"
     "$program" man "$work/common/man"
     cp -r LICENSE deploy/systemd "$work/common"
+    deploy/licenses.py "${targets[@]}" >"$work/common/THIRD-PARTY-LICENSES"
 }
 
-# Packs the program with the common files. The debug information becomes a separate file. Debuggers find it by its name after unpacking.
+# Packs the program with the common files. The debug information becomes a separate file. Debuggers
+# find it by its name after unpacking.
 pack() { # ARCHITECTURE
     local name=quorate-$version-linux-$1
     cp -r "$work/common" "$work/$name"
@@ -102,8 +99,8 @@ pack() { # ARCHITECTURE
         <"$work/$name.debug" >"dist/$name.debug.zst"
 }
 
-# Builds the client packages that registries accept as files. It uses a copy, because the tools write into the sources. The packages for Go and Rust
-# are published from the repository.
+# Builds the client packages that registries accept as files. It uses a copy, because the tools
+# write into the sources. The packages for Go and Rust are published from the repository.
 pack_clients() {
     cp -r sdk "$work/sdk"
     python3 -m pip wheel --quiet --disable-pip-version-check --no-deps --no-build-isolation --wheel-dir dist "$work/sdk/python"
@@ -114,9 +111,11 @@ pack_clients() {
     cp "$work/sdk/java/pom.xml" "dist/quorate-client-$version.pom"
 }
 
-# Writes the list of the crates in the program. The list for x86-64 also contains all crates for aarch64.
+# Writes the list of the crates in the program. The list for x86-64 also contains all crates for
+# aarch64.
 write_sbom() {
-    # The tool writes beside every Cargo.toml, so it gets a copy. It names our crates by their folder, so the path of the copy is removed.
+    # The tool writes beside every Cargo.toml, so it gets a copy. It names our crates by their
+    # folder, so the path of the copy is removed.
     mkdir "$work/source"
     git ls-files -z | tar --create --null --files-from=- | tar --extract --directory="$work/source"
     (
@@ -131,5 +130,4 @@ objcopy() {
     LD_LIBRARY_PATH=$(rustc --print sysroot)/lib "$(rustc --print target-libdir)/../bin/rust-objcopy" "$@"
 }
 
-# Bash reads only up to this line, so the file can be edited during the long build.
-main; exit
+main

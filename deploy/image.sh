@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
-# Writes an OCI image without a container engine: image.sh FILE.tar VERSION AUTHORITIES.pem ARCHITECTURE=PROGRAM...
+# Writes an OCI image without an engine: image.sh FILE.tar VERSION CA.pem ARCHITECTURE=FOLDER...
 #
-# FILE is a tar archive with an OCI layout. `podman load` and `skopeo copy` read it. An image contains the static program, the certificate
-# authorities that it trusts, and an empty /data for user 10001: no shell and no base image. SOURCE_DATE_EPOCH is its time, and the same
-# input gives the same digest.
+# FILE is a tar archive with an OCI layout. `podman load` and `skopeo copy` read it. FOLDER is an
+# unpacked release archive. An image contains its program and licences, the CA certificates,
+# Debian's C library, and an empty /data for user 10001. It has no shell. SOURCE_DATE_EPOCH is its
+# time. The same input and the same C library give the same digest. Needs Debian, but no root.
 set -euo pipefail
 shopt -s inherit_errexit
 umask 022
 [ $# -ge 4 ] || { sed -n 2p "$0" >&2; exit 2; }
-file=$1 version=$2 authorities=$3
+file=$1 version=$2 ca_file=$3
 shift 3
 
 work=$(mktemp -d)
@@ -33,13 +34,39 @@ blob() { # FILE TYPE
     printf '{"mediaType":"application/vnd.oci.image.%s","digest":"sha256:%s","size":%s' "$2" "$digest" "$size"
 }
 
+# Unpacks Debian's current C library. apt keeps its state in a temporary folder.
+unpack_libc() { # ARCHITECTURE ROOT
+    local state=$work/apt-$1 package folder
+    local apt=(apt-get -qq -o "APT::Architecture=$1" -o "APT::Architectures=$1"
+        -o "APT::Sandbox::User=$(id -un)" -o "Dir::State::Lists=$state/lists"
+        -o "Dir::Cache=$state" -o Dir::State::Status=/dev/null)
+    mkdir -p "$state/lists/partial" "$2/var/lib/dpkg/status.d"
+    "${apt[@]}" update
+    for package in libc6 libgcc-s1; do
+        (cd "$state" && "${apt[@]}" download "$package")
+        dpkg-deb --extract "$state/$package"_*.deb "$2"
+        # Vulnerability scanners read the versions here.
+        dpkg-deb --field "$state/$package"_*.deb >"$2/var/lib/dpkg/status.d/$package"
+    done
+    cp -r /usr/share/common-licenses "$2/usr/share"
+    # The program converts no character sets.
+    rm -rf "$2"/usr/lib/*/gconv
+    # Since Debian 13, the packages have all their files in /usr.
+    for folder in lib lib64; do
+        [ -e "$2/$folder" ] || ln -s "usr/$folder" "$2/$folder"
+    done
+}
+
 # Writes the image for one architecture and prints its descriptor.
-image() { # ARCHITECTURE PROGRAM
+image() { # ARCHITECTURE FOLDER
     local root=$work/$1 layer=$work/layer.tar diff_id layer_descriptor config_descriptor
-    mkdir -p "$root/data" "$root/etc/ssl/certs"
-    cp "$2" "$root/quorate"
-    cp "$authorities" "$root/etc/ssl/certs/ca-certificates.crt"
-    pack --create --file="$layer" --owner=0 --group=0 --mode=u=rwX,go=rX --directory="$root" etc quorate
+    mkdir -p "$root/data" "$root/etc/ssl/certs" "$root/usr/share/doc/quorate"
+    unpack_libc "$1" "$root" >&2
+    cp "$2/quorate" "$root"
+    cp "$2"/{LICENSE,THIRD-PARTY-LICENSES} "$root/usr/share/doc/quorate"
+    cp "$ca_file" "$root/etc/ssl/certs/ca-certificates.crt"
+    pack --create --file="$layer" --owner=0 --group=0 --mode=u=rwX,go=rX --directory="$root" \
+        etc lib lib64 quorate usr var
     pack --append --file="$layer" --owner=10001 --group=10001 --mode=0700 --directory="$root" data
     diff_id=$(digest "$layer")
     gzip --no-name --best "$layer"
@@ -88,7 +115,8 @@ for one in "$@"; do
     images+=${images:+,}$(image "${one%%=*}" "${one#*=}")
 done
 index "$images" >"$work/index"
-# The layout has one image with a variant for each architecture. Container engines take the name of a loaded image from the annotation.
+# The layout has one image with a variant for each architecture. Container engines take the name of
+# a loaded image from the annotation.
 all=$(blob "$work/index" index.v1+json)
 index "$all,\"annotations\":{\"org.opencontainers.image.ref.name\":\"$version\",\"io.containerd.image.name\":\"localhost/quorate:$version\"}}" \
     >"$work/layout/index.json"

@@ -1,7 +1,10 @@
 # syntax=docker/dockerfile:1
-# An image of the server. Debian with Rust compiles the program. The image itself is the same Debian without Rust (glibc, only the base's tools).
-# The build context is the root of the repository:  docker build -f deploy/compose/Dockerfile -t quorate .
-# The profile `release` compiles in minutes. `--build-arg PROFILE=dist` takes most of an hour and gives the speed of a published program.
+# An image of the server, on Debian. The build context is the root of the repository:
+#
+#     docker build -f deploy/compose/Dockerfile -t quorate .
+#
+# The profile `release` compiles in minutes. `--build-arg PROFILE=dist` takes most of an hour and
+# gives the speed of a published program.
 
 # Everything except the program. If the program was compiled elsewhere, this stage is enough.
 FROM debian:bookworm-slim AS base
@@ -25,6 +28,6 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     && install -D -m 755 --strip "target/$PROFILE/quorate" /out/quorate
 
 FROM base
-# The certificate authorities that the program trusts when it requests the keys of token issuers.
+# The CA certificates that the program trusts when it requests the keys of token issuers.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /out/quorate /usr/local/bin/

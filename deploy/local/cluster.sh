@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Runs a cluster on the loopback interface, for experiments: members n1, n2, ... with data, logs and process ids below one folder. It ends only
-# processes that it has started, by their ids. Not for production, because one machine is a single point of failure.
+# Runs a cluster on the loopback interface, for experiments: members n1, n2, ... with data, logs and
+# process ids below one folder. It ends only processes that it has started, by their ids. Not for
+# production, because one machine is a single point of failure.
 set -euo pipefail
 
 usage() {
@@ -59,7 +60,8 @@ done
 [[ $size =~ ^[1-9]$ ]] || fail "--members takes 1 to 9"
 [[ $port =~ ^[1-9][0-9]{0,4}$ && $((port + 2 * size)) -le 65536 ]] || fail "--port takes a port with $((2 * size - 1)) more above it"
 
-# The script finds a member's process by its data directory, so the path must always have the same form.
+# The script finds a member's process by its data directory, so the path must always have the same
+# form.
 dir=$(realpath -m "$dir")
 
 all=()
@@ -72,7 +74,8 @@ done
 client_url() { echo "http://127.0.0.1:$((port + 2 * (${1#n} - 1)))"; }
 peer_url() { echo "http://127.0.0.1:$((port + 2 * (${1#n} - 1) + 1))"; }
 
-# Prints the endpoints without a scheme: etcdctl 3.4 does not accept one in every command, and newer releases accept both.
+# Prints the endpoints without a scheme: etcdctl 3.4 does not accept one in every command, and newer
+# releases accept both.
 endpoints() {
     local list=
     for name in "${all[@]}"; do list+=,$(client_url "$name"); done
@@ -125,7 +128,8 @@ start() { # member...
     for name in ${started[@]+"${started[@]}"}; do await "$name"; done
 }
 
-# Waits until a member serves clients, or reports why it has no cluster yet. Without a quorum, a member serves clients after two seconds.
+# Waits until a member serves clients, or reports why it has no cluster yet. Without a quorum, a
+# member serves clients after two seconds.
 await() {
     for _ in $(seq 300); do
         tail -c "+$(($(cat "$dir/$1.from") + 1))" "$dir/$1.log" | grep -q -e 'ready to serve client requests' \
@@ -137,8 +141,8 @@ await() {
     fail "$1 did not start; its log is $dir/$1.log"
 }
 
-# Stops members. All get the signal before the script waits for the first one. Otherwise the last members would search a successor for their
-# leadership.
+# Stops members. All get the signal before the script waits for the first one. Otherwise the last
+# members would search a successor for their leadership.
 stop() { # member...
     local name told=()
     for name in "$@"; do

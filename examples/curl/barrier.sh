@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Holds others back while a command runs: barrier.sh NAME COMMAND... and waits until nobody does: barrier.sh NAME
+# Holds others back while a command runs: barrier.sh NAME COMMAND... and waits until nobody does:
+# barrier.sh NAME
 #
 #   barrier.sh schema ./migrate.sh
 #   barrier.sh schema && ./serve

@@ -1,22 +1,25 @@
-# Requests and events, with nothing but bash and curl: what all examples have in common, to be sourced or copied.
+# Requests and events, with nothing but bash and curl: what all examples have in common, to be
+# sourced or copied.
 # shellcheck shell=bash
 base=${QUORATE:-http://127.0.0.1:2379}
 
 # QUORATE_TOKEN says who asks, if authentication is on.
 curl() { command curl ${QUORATE_TOKEN:+-H "Authorization: Bearer $QUORATE_TOKEN"} "$@"; }
 
-# call METHOD PATH [BODY [TYPE]]: prints the answer. Asks until there is one: only for what does no harm when it is done twice.
+# call METHOD PATH [BODY [TYPE]]: prints the response. Asks until there is one: only for what does
+# no harm when it is done twice.
 call() {
-    local answer
-    answer=$(curl -sS --fail-with-body --retry 99 --retry-delay 1 --retry-connrefused -X "$1" "$base$2" \
-        -H "Content-Type: ${4:-application/json}" ${3+--data-binary "$3"}) || { echo "$answer" >&2 && return 1; }
-    echo "$answer"
+    local response
+    response=$(curl -sS --fail-with-body --retry 99 --retry-delay 1 --retry-connrefused -X "$1" "$base$2" \
+        -H "Content-Type: ${4:-application/json}" ${3+--data-binary "$3"}) || { echo "$response" >&2 && return 1; }
+    echo "$response"
 }
 
 # field NAME: a field, text or number, of the one-line document at the input.
 field() { sed -E "s/.*\"$1\":\"?([^\",}]*).*/\1/"; }
 
-# events PATH COMMAND...: runs the command with every event and its data. After a lost connection it goes on behind the last event.
+# events PATH COMMAND...: runs the command with every event and its data. After a lost connection it
+# goes on behind the last event.
 events() {
     local path=$1 cursor='' id='' event='' line
     shift

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Releases configuration: config_push.sh shop/prod pool.size=50 colour=red, and follows it: config_push.sh shop/prod
+# Releases configuration: config_push.sh shop/prod pool.size=50 colour=red, and follows it:
+# config_push.sh shop/prod
 set -euo pipefail
 . "${0%/*}/client.sh"
 
@@ -10,6 +11,7 @@ if [ $# -gt 0 ]; then
     # Until now it was a draft. All who follow see all of it at once.
     echo "release $(call POST "$config/releases" '{}' | field version)"
 else
-    # First "snapshot", with all that there is; then "release", with what it changes. "reset" is a snapshot in place of what was missed.
+    # First "snapshot", with all that there is; then "release", with what it changes. "reset" is a
+    # snapshot in place of what was missed.
     events "$config/events" printf '%s %s\n'
 fi

@@ -11,12 +11,13 @@ trap 'rm -f "$head"' EXIT
 
 header() { sed -n "s/^$1: //Ip" "$head" | tr -d '\r'; }
 
-# Adds one, and prints the status: 200 or 201 when it was written, 412 when somebody else was faster.
+# Adds one, and prints the status: 200 or 201 when it was written, 412 when somebody else was
+# faster.
 add_one() {
-    local value=0 condition='If-None-Match: *' answer
-    answer=$(curl -sS -D "$head" -w '\n%{http_code}' "$key")
-    if [ "${answer##*$'\n'}" = 200 ]; then
-        value=${answer%$'\n'*} condition="If-Match: $(header etag)"
+    local value=0 condition='If-None-Match: *' response
+    response=$(curl -sS -D "$head" -w '\n%{http_code}' "$key")
+    if [ "${response##*$'\n'}" = 200 ]; then
+        value=${response%$'\n'*} condition="If-Match: $(header etag)"
     fi
     curl -sS -o /dev/null -w '%{http_code}' -X PUT "$key" -H "$condition" --data-binary "$((value + 1))"
 }

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Stands for election, and tells who leads: leader_election.sh NAME VALUE
 #
-# VALUE is what others shall know of the leader, such as its address. Start it several times, then end the one that leads.
+# VALUE is what others shall know of the leader, such as its address. Start it several times, then
+# end the one that leads.
 set -euo pipefail
 . "${0%/*}/client.sh"
 . "${0%/*}/session.sh"

@@ -1,5 +1,6 @@
-# Opens a session, $session, and keeps it alive while the script runs that sources this. What is held for it goes with it.
-# shellcheck shell=bash
+# Opens a session, $session, and keeps it alive while the script runs that sources this. What is
+# held for it goes with it.
+# shellcheck shell=bash disable=SC2154 # client.sh sets $base.
 session=$(call POST /v1/sessions '{"ttl":"10s"}' | field id)
 
 finish() {
@@ -9,13 +10,14 @@ finish() {
 }
 trap finish EXIT
 
-# Whoever works on without an answer for as long as the TTL may not be the only one: before that, the script is ended.
+# Whoever works on without a response for as long as the TTL may not be the only one: before that,
+# the script is ended.
 stay_alive() {
-    local answered=$SECONDS sent
-    while ((SECONDS - answered < 6)); do
+    local renewed=$SECONDS sent
+    while ((SECONDS - renewed < 6)); do
         sent=$SECONDS
         case $(curl -s -m 2 -o /dev/null -w '%{http_code}' -X POST "$base/v1/sessions/$session/keepalive") in
-        200) answered=$sent ;;
+        200) renewed=$sent ;;
         404) break ;;
         esac
         sleep 1

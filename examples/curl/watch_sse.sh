@@ -3,5 +3,6 @@
 set -euo pipefail
 . "${0%/*}/client.sh"
 
-# First "snapshot", then each "change". When what was missed is no longer kept, a "reset" tells all anew: nothing is skipped in silence.
+# First "snapshot", then each "change". When what was missed is no longer kept, a "reset" tells all
+# anew: nothing is skipped in silence.
 events "/v1/watch?prefix=${1-}" printf '%s %s\n'

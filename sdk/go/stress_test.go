@@ -22,8 +22,12 @@ func TestImpatientCallers(t *testing.T) {
 		name := fmt.Sprint("impatient", time.Now().UnixNano())
 		var holders, token, times atomic.Int64
 		var callers sync.WaitGroup
-		for range 3 {
+		for client := range 3 {
 			q := newClient(t)
+			// This lock keeps the session open. Its end would hide the claims that were left behind.
+			if _, _, err := q.Lock(context.Background(), fmt.Sprint(name, "-", client)); err != nil {
+				t.Fatal(err)
+			}
 			for range 6 {
 				callers.Add(1)
 				go func() {
@@ -62,7 +66,7 @@ func TestImpatientCallers(t *testing.T) {
 			if line.Holder == nil && line.Leader == nil && line.Waiting == 0 {
 				break
 			}
-			if time.Since(start) > time.Second/2 { // The sessions would end a second after their last use, and hide what was left behind.
+			if time.Since(start) > 20*time.Second {
 				t.Fatalf("%s: %+v is left in the line", kind, line)
 			}
 			line.Holder, line.Leader = nil, nil

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Tests users, roles and permissions with etcdctl (Debian's, 3.4) on a new member at $1, from the first user to denied commands and back.
+# Tests users, roles and permissions with etcdctl (Debian's, 3.4) on a new member at $1, from the
+# first user to denied commands and back.
 set -euo pipefail
 # The login is part of the connection. The default timeout of two seconds is too short for it.
 export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=$1 ETCDCTL_DIAL_TIMEOUT=30s

@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
-# Tests a cluster of three as in README.md and docs/operations.md, with the program at $1 and etcdctl (Debian's, 3.4). deploy/local/cluster.sh starts
-# it. The test reads and writes through every member, adds a fourth, loses one for ever, moves the leader, and restarts one member after the other. It
-# ends every process by its id.
+# Tests a cluster of three as in README.md and docs/operations.md, with the program at $1 and
+# etcdctl (Debian's, 3.4). deploy/local/cluster.sh starts it. The test reads and writes through
+# every member, adds a fourth, loses one for ever, moves the leader, and restarts one member after
+# the other. It ends every process by its id.
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
 cd "$here/../.."
 binary=$1
-# With this election timeout, the leader stays although the machine does other work for three seconds.
+# With this election timeout, the leader stays although the machine does other work for three
+# seconds.
 export ETCDCTL_API=3 ETCDCTL_COMMAND_TIMEOUT=30s ETCD_ELECTION_TIMEOUT=6000
 unset ETCDCTL_ENDPOINTS
 work=$(mktemp -d)
@@ -62,11 +64,13 @@ members() { ctl member list | cut -d, -f2,3,6 | sort; }
 id_of() { ctl member list | sed -n "s/^\([0-9a-f]*\), [a-z]*, $1, .*/\1/p"; }
 leaders() { etcdctl --endpoints "$four" endpoint status 2>/dev/null | cut -d, -f5 | grep -c true; }
 leader() { etcdctl --endpoints "$1" endpoint status 2>/dev/null | sed -n 's/^\([^,]*\),.*, true, .*/\1/p' | head -1; }
-# A leader without recent contact with the others does not report itself as the leader, so etcdctl does not find it.
+# A leader without recent contact with the others does not report itself as the leader, so etcdctl
+# does not find it.
 hand_over() { # id, address
     local said
     for _ in $(seq 100); do
-        # The endpoints are URLs here: etcdctl 3.4 sends them as the authority of its calls, with `http://`.
+        # The endpoints are URLs here: etcdctl 3.4 sends them as the authority of its calls, with
+        # `http://`.
         if said=$(etcdctl --endpoints "http://${four//,/,http://}" move-leader "$1" 2>&1); then
             expect_in "Leadership transferred from" echo "$said"
             break
@@ -75,7 +79,8 @@ hand_over() { # id, address
     done
     soon "$2" leader "$four"
 }
-# Prints 0 when the member is a voter. The cluster refuses this until the member has caught up. The answer to an earlier attempt may have been lost.
+# Prints 0 when the member is a voter. The cluster refuses this until the member has caught up. The
+# response to an earlier attempt may have been lost.
 promote() { ctl member promote "$(id_of "$1")" 2>&1 | grep -q 'promoted in\|can only promote a learner member$' && echo 0; }
 # The cluster refuses this while the leader has no recent contact with another member.
 remove() { ctl member remove "$1" 2>&1 | sed -n "s/.*\\($1 removed\\).*/\\1/p; s/.*member not found.*/$1 removed/p"; }
@@ -95,7 +100,8 @@ start_fourth() {
     ) >"$work/n4.log" 2>&1 &
     fourth=$!
 }
-# Waits until the fourth member has ended by itself. Its exit status must be 0. Otherwise a service manager would start it again.
+# Waits until the fourth member has ended by itself. Its exit status must be 0. Otherwise a service
+# manager would start it again.
 await_end_of_fourth() {
     for _ in $(seq 300); do
         kill -0 "$fourth" 2>/dev/null || break
@@ -163,7 +169,8 @@ local_cluster start n3 >/dev/null
 soon ok curl -sf "http://$(address 3)/readyz"
 expect written at 3 get without-n3 --print-value-only
 
-# An operator can also replace it by hand, as in etcd's runbooks: remove it, add it, and start it with an empty directory.
+# An operator can also replace it by hand, as in etcd's runbooks: remove it, add it, and start it
+# with an empty directory.
 local_cluster stop n3
 n3=$(id_of n3)
 soon "$n3 removed" remove "$n3"

@@ -1,7 +1,10 @@
 #!/usr/bin/env bash
-# Tests the console in a real browser: node/console/main.mjs with three members of the program at $1. The tests also stop and start the members.
+# Tests the console in a real browser: node/console/main.mjs with three members of the program at
+# $1. The tests also stop and start the members.
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
+CHROMIUM=$(browser) || skip "needs Chromium: install it, or set CHROMIUM to its path"
+export CHROMIUM
 work=$(mktemp -d)
 port=$(free_ports 6)
 options=(--binary "$1" --dir "$work/cluster" --port "$port")

@@ -1,5 +1,7 @@
 #!/usr/bin/env bash
-# Prints the path of an etcd for comparisons, and compiles it from Go's module proxy if it is missing: etcd.sh newest|3.6
+# Prints the path of an etcd for comparisons, and compiles it from Go's module proxy if it is
+# missing: etcd.sh newest|3.6
+#
 # `go list -m -versions go.etcd.io/etcd/server/v3` lists the releases.
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
@@ -7,8 +9,8 @@ set -euo pipefail
 case $1 in
 # For the benchmarks in bench/.
 newest) version=3.7.4 ;;
-# For the comparison of answers in tests/it. Quorate follows 3.6. In 3.7, every client can ask whether authentication is
-# on, and a range with keys only lacks their leases.
+# For the comparison of responses in tests/it. Quorate follows 3.6. In 3.7, every client can ask
+# whether authentication is on, and a range with keys only lacks their leases.
 3.6) version=3.6.14 ;;
 *) echo "usage: etcd.sh newest|3.6" >&2; exit 2 ;;
 esac
@@ -18,7 +20,8 @@ if ! "$folder/etcd" --version 2>/dev/null | grep -qx "etcd Version: $version"; t
     command -v go >/dev/null || { echo "etcd $version cannot be built without Go" >&2; exit 1; }
     echo "building etcd $version" >&2
     mkdir -p "$folder"
-    # The build is beside the final path, so that it moves there in one step. Another run may build it at the same time.
+    # The build is beside the final path, so that it moves there in one step. Another run may build
+    # it at the same time.
     build=$(mktemp -d "$folder/build.XXXXXX")
     trap 'rm -rf "$build"' EXIT
     (

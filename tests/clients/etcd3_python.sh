@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Runs the tests of the Python package etcd3 with the member at $1. python/etcd3.known lists the tests that are left out. The script changes the fixed
-# address. It limits the random tests to ten fixed examples, because they start etcdctl for every step. It also makes leases longer than two or three
-# seconds, and allows more than two seconds for their end.
+# Runs the tests of the Python package etcd3 with the member at $1. python/etcd3.known lists the
+# tests that are left out. The script changes the fixed address. It limits the random tests to ten
+# fixed examples, because they start etcdctl for every step. It also makes leases longer than two or
+# three seconds, and allows more than two seconds for their end.
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
 address=${1#http://}

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the tests of the Rust crate etcd-client with the member at $1. Cargo downloads its source. The script replaces the fixed address in the tests,
-# and creates the user that they expect.
+# Runs the tests of the Rust crate etcd-client with the member at $1. Cargo downloads its source.
+# The script replaces the fixed address in the tests, and creates the user that they expect.
 set -euo pipefail
 export CARGO_NET_RETRY=10
 version=0.21.1
@@ -13,7 +13,7 @@ mkdir -p "$work"
 
 # With a package that depends on the crate, cargo downloads the source and prints its path.
 mkdir -p "$work/fetch/src"
-echo 'fn main() {}' >"$work/fetch/src/bin/quorate/main.rs"
+echo 'fn main() {}' >"$work/fetch/src/main.rs"
 cat >"$work/fetch/Cargo.toml" <<TOML
 [package]
 name = "fetch"
@@ -37,5 +37,4 @@ etcdctl role add root
 etcdctl user grant-role root root
 
 cd "$work/crate"
-# This turns off our lints and the debug information for the crate.
-env -u RUSTC_WORKSPACE_WRAPPER CARGO_TARGET_DIR="$target" CARGO_PROFILE_DEV_DEBUG=0 cargo test --quiet --test client --test namespace
+CARGO_TARGET_DIR="$target" CARGO_PROFILE_DEV_DEBUG=0 cargo test --quiet --test client --test namespace

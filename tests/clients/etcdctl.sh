@@ -48,8 +48,8 @@ expect "lease $lease revoked" etcdctl lease revoke "$lease"
 expect "" etcdctl get leased
 expect_in 'requested lease not found' etcdctl lease revoke "$lease"
 
-# A watch from an earlier revision prints all events at once. The test ends etcdctl when it has printed the expected
-# ones.
+# A watch from an earlier revision prints all events at once. The test ends etcdctl when it has
+# printed the expected ones.
 etcdctl watch foo --rev 2 --prev-kv >"$work/watch" 2>&1 &
 watcher=$!
 etcdctl put foo bar3 >/dev/null
@@ -60,7 +60,8 @@ done
 kill "$watcher" && wait "$watcher" 2>/dev/null || true
 [ "$(cat "$work/watch")" = $'PUT\nfoo\nbar\nPUT\nfoo\nbar\nfoo\nbar2\nPUT\nfoo\nbar2\nfoo\nbar3' ] || { cat "$work/watch"; exit 1; }
 
-# For these commands, etcdctl 3.4 sends the endpoint unchanged as the authority of its requests, with its `http://`.
+# For these commands, etcdctl 3.4 sends the endpoint unchanged as the authority of its requests,
+# with its `http://`.
 expect_in '"revision":' etcdctl endpoint status --write-out json
 expect_in '"hash":' etcdctl endpoint hashkv --write-out json
 expect_in 'Finished defragmenting' etcdctl defrag
@@ -75,8 +76,8 @@ expect_in 'watch was canceled (etcdserver: mvcc: required revision has been comp
 # While etcdctl holds the lock, no other client can get it.
 expect_in 'held' etcdctl lock /locks/e echo held
 
-# An election with clients of etcdctl and REST. When one leader resigns, the next candidate leads, whichever API it
-# uses.
+# An election with clients of etcdctl and REST. When one leader resigns, the next candidate leads,
+# whichever API it uses.
 leader() { curl -s "$1/v1/elections/e" | sed -n 's/.*"leader":{[^}]*"value":"\([^"]*\)".*/\1/p'; }
 until_leads() { # url, value
     for _ in $(seq 1500); do

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Tests examples/ with the member at $1. The checks are the same for every language.
+# shellcheck disable=SC2016 # The shells that hold a lock expand $LOCK_TOKEN.
 set -euo pipefail
+. "$(dirname "$0")/tools.sh"
 export QUORATE=$1
 work=$(mktemp -d)
 finish() {
@@ -18,12 +20,10 @@ run_curl() { exec "examples/curl/$1.sh" "${@:2}"; }
 run_python() { exec "examples/python/$1.py" "${@:2}"; }
 run_javascript() { exec node "examples/javascript/$1.mjs" "${@:2}"; }
 run_go() { exec "$work/go/$1" "${@:2}"; }
-if command -v go >/dev/null; then
+if has go; then
     languages+=(go)
     mkdir "$work/go"
     (cd examples/go && [ -z "$(gofmt -l .)" ] && go vet ./... && go build -o "$work/go/" ./...)
-else
-    echo "no go on this machine: the examples in Go were not tried"
 fi
 
 failed() {
@@ -46,14 +46,14 @@ start() { # name language example arguments...: writes the output to "$work/NAME
 }
 run() { ("run_$1" "${@:2}" 2>"$work/run.said"); } # language example arguments...
 said() { grep -q "$2" "$work/$1.said"; }          # name pattern
-answers() { curl -sf "$QUORATE$1" | grep -q "$2"; } # path pattern
+responds() { curl -sf "$QUORATE$1" | grep -q "$2"; } # path pattern
 
 # While one client holds the lock, the next one waits. Each gets a higher token than the one before.
 mutex() { # language
     start first "$1" mutex "demo-$1" sh -c "echo \$LOCK_TOKEN; while [ ! -e '$work/go-on' ]; do sleep 0.1; done"
     soon said first .
     start second "$1" mutex "demo-$1" sh -c 'echo $LOCK_TOKEN'
-    soon answers "/v1/locks/demo-$1" '"waiting":1'
+    soon responds "/v1/locks/demo-$1" '"waiting":1'
     ! said second . || failed "two hold the lock"
     touch "$work/go-on"
     soon said second .
@@ -61,7 +61,8 @@ mutex() { # language
     rm "$work/go-on"
 }
 
-# Both clients report the same leader. If the leader is stopped, it resigns, so the other one leads at once.
+# Both clients report the same leader. If the leader is stopped, it resigns, so the other one leads
+# at once.
 leader_election() { # language
     start anna "$1" leader_election "post-$1" anna
     local anna=$!
@@ -72,13 +73,13 @@ leader_election() { # language
     kill "$anna"
     soon said bert '^this one leads'
     kill "$bert"
-    soon answers "/v1/elections/post-$1" '"leader":null'
+    soon responds "/v1/elections/post-$1" '"leader":null'
 }
 
 # No client passes the barrier while the command runs, or if it has failed.
 barrier() { # language
     start holder "$1" barrier "gate-$1" sh -c "while [ ! -e '$work/go-on' ]; do sleep 0.1; done"
-    soon answers "/v1/barriers/gate-$1" '"held":true'
+    soon responds "/v1/barriers/gate-$1" '"held":true'
     start waiter "$1" barrier "gate-$1"
     local waiter=$!
     kill -0 "$waiter" || failed "the barrier is open"
@@ -86,7 +87,7 @@ barrier() { # language
     wait "$waiter" || failed "the barrier did not open"
     rm "$work/go-on"
     ! run "$1" barrier "gate-$1" false || failed "a failure is kept secret"
-    answers "/v1/barriers/gate-$1" '"held":true' || failed "the barrier was released after a failure"
+    responds "/v1/barriers/gate-$1" '"held":true' || failed "the barrier was released after a failure"
 }
 
 # A client receives the whole release, although the first of its two members does not run.
@@ -160,7 +161,7 @@ worker=$!
 soon said worker '^2$'
 start successor python leader_worker "$store"
 successor=$!
-soon answers /v1/elections/leader_worker '"waiting":1'
+soon responds /v1/elections/leader_worker '"waiting":1'
 kill "$worker"
 soon said successor '^[3-9]'
 kill "$successor"
@@ -171,10 +172,10 @@ root=$PWD
 (cd "$work" && exec "$root/examples/python/config_service.py" service/prod web-1) >"$work/service.said" 2>&1 &
 soon said service 'a pool of 5'
 run python config_push service/prod pool.size=500 >/dev/null
-soon answers /v1/configs/service/prod/clients '"failed".*not between'
+soon responds /v1/configs/service/prod/clients '"failed".*not between'
 run python config_push service/prod pool.size=7 >/dev/null
 soon said service 'a pool of 7'
-soon answers /v1/configs/service/prod/clients '"applied"'
+soon responds /v1/configs/service/prod/clients '"applied"'
 
 echo "with authentication on a token says who asks"
 post() { curl -sf "$QUORATE/v3/auth/$1" -d "$2"; } # path document
@@ -186,3 +187,6 @@ for language in "${languages[@]}"; do
     ! run "$language" mutex "guarded-$language" true || failed "nobody in particular took a lock in $language"
     [ "$(QUORATE_TOKEN=$QUORATE_TOKEN run "$language" mutex "guarded-$language" sh -c 'echo $LOCK_TOKEN')" -gt 0 ]
 done
+
+# A run without the examples in Go does not count as passed.
+need go

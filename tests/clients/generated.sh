@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Generates clients from the /openapi.json of the member at $1, in TypeScript and in Python. Both must compile and take a lock.
+# Generates clients from the /openapi.json of the member at $1, in TypeScript and in Python. Both
+# must compile and take a lock.
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
 work=$(mktemp -d)

@@ -1,54 +1,61 @@
 #!/usr/bin/env bash
-# Runs real clients with real members: run.sh [SUITE...]. Each suite has its own member, and a few run at once. Prints one line for each suite with
-# its duration, the output of failed ones, and the totals. QUORATE_CLIENTS_OF=etcd runs the suites on etcd 3.5.1 instead. That shows whether a failure
-# is ours. It skips suites for features that only Quorate has.
+# Runs real clients with real members: run.sh [SUITE...]. Each suite has its own member, and a few
+# run at once. Prints one line for each suite with its duration, the output of failed ones, and the
+# totals. QUORATE_CLIENTS_OF=etcd runs the suites on etcd 3.5.1 instead. That shows whether a
+# failure is ours. It skips suites for features that only Quorate has.
+#
+# QUORATE_PROGRAM names the program to test; without it, the script builds one. A suite that cannot
+# run is reported with its remedy, and fails the run if CI is set.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/clients/tools.sh
 
-# name | command | title. The command gets the URL of a member. After "!" it gets the program instead, and starts its own members. Suites with "@"
-# need Quorate. Long suites come first.
+# name | command | programs that it needs | title. The command gets the URL of a member. After "!"
+# it gets the program instead, and starts its own members. Suites with "@" need Quorate. Long suites
+# come first.
 suites='
-console      | !console.sh          | the console in Chromium
-sdk          | !sdk.sh all          | the client packages, all languages on the same locks
-aetcd        | aetcd.sh             | aetcd (Python), its own tests
-etcd3-python | etcd3_python.sh      | etcd3 (Python), its own tests
-tooz         | tooz.sh              | tooz (Python) on etcd3gw, its own tests
-cluster      | !cluster.sh          | etcdctl and a cluster, as in the README
-docs         | !docs/run.py         | the commands and programs of the README and the guides
-schemathesis | @schemathesis.sh     | schemathesis over /openapi.json
-etcd-client  | etcd_client.sh       | etcd-client (Rust), its own tests
-etcd3gw      | etcd3gw.sh           | etcd3gw (Python), its own tests
-go           | go.sh                | client v3 and concurrency (Go)
-generated    | @generated.sh        | generated clients (TypeScript, Python)
-sdk-java     | !sdk.sh java         | the client package for Java, its own tests
-sdk-go       | !sdk.sh go           | the client package for Go, its own tests
-sdk-node     | !sdk.sh typescript   | the client package for TypeScript, its own tests
-sdk-python   | !sdk.sh python       | the client package for Python, its own tests
-etcd3-node   | etcd3_node.sh        | etcd3 (npm)
-tls          | !tls.sh              | etcdctl and curl over TLS
-etcdctl      | etcdctl.sh           | etcdctl 3.4
-auth         | auth.sh              | etcdctl 3.4, users and roles
-etcdctl-3.5  | etcdctl_35.sh        | etcdctl 3.5
-examples     | @examples.sh         | examples/
+console      | !console.sh        | node             | the console in Chromium
+sdk          | !sdk.sh all        | python3 node     | all SDKs on the same locks
+aetcd        | aetcd.sh           | python3          | aetcd (Python), its own tests
+etcd3-python | etcd3_python.sh    | python3          | etcd3 (Python), its own tests
+tooz         | tooz.sh            | python3          | tooz (Python) on etcd3gw, its own tests
+cluster      | !cluster.sh        | etcdctl          | etcdctl and a cluster, as in the README
+docs         | !docs.sh           | node ip etcd-3.5 | the commands of the README and the guides
+schemathesis | @schemathesis.sh   | python3          | schemathesis over /openapi.json
+etcd-client  | etcd_client.sh     | etcdctl protoc   | etcd-client (Rust), its own tests
+etcd3gw      | etcd3gw.sh         | python3          | etcd3gw (Python), its own tests
+go           | go.sh              | go               | client v3 and concurrency (Go)
+generated    | @generated.sh      | python3 npm      | generated clients (TypeScript, Python)
+sdk-java     | @sdk.sh java       | mvn              | the SDK for Java, its own tests
+sdk-go       | @sdk.sh go         | go               | the SDK for Go, its own tests
+sdk-node     | @sdk.sh typescript | npm              | the SDK for TypeScript, its own tests
+sdk-python   | @sdk.sh python     | mypy ruff        | the SDK for Python, its own tests
+flags        | @flags.sh          | node             | feature flags, compared with flagd
+etcd3-node   | etcd3_node.sh      | npm              | etcd3 (npm)
+tls          | !tls.sh            | etcdctl          | etcdctl and curl over TLS
+etcdctl      | etcdctl.sh         | etcdctl          | etcdctl 3.4
+auth         | auth.sh            | etcdctl          | etcdctl 3.4, users and roles
+etcdctl-3.5  | etcdctl_35.sh      | python3          | etcdctl 3.5
+examples     | @examples.sh       | python3 node     | examples/
 '
 at_once=3
-# Time limit in seconds, for suites that hang. It is high because some compile their client first, and a browser is slow on a busy machine.
+# Time limit in seconds, for suites that hang. It is high because some compile their client first,
+# and a browser is slow on a busy machine.
 seconds_max=1800
 of=${QUORATE_CLIENTS_OF:-quorate}
 work=$(mktemp -d)
 trap 'wait; rm -rf "$work"' EXIT
 
-# This is the build of the other tests, so that nothing is compiled twice.
-cargo test --workspace --no-run --quiet
-binary=${CARGO_TARGET_DIR:-target}/debug/quorate
+# These are the options of the other tests, so that nothing is compiled twice.
+[ -n "${QUORATE_PROGRAM:-}" ] || cargo test --workspace --no-run --quiet
+binary=$(realpath "${QUORATE_PROGRAM:-${CARGO_TARGET_DIR:-target}/debug/quorate}")
 
 # Starts a member of "$of" with an empty directory. Sets $server and $url.
 start() { # directory flags...
     if [ "$of" = etcd ]; then
         local first=$((20000 + RANDOM % 4000 * 2))
         url=http://127.0.0.1:$first
-        "$etcd35/etcd" --data-dir "$1/data" --listen-client-urls "$url" --advertise-client-urls "$url" --log-level error \
+        etcd-3.5 --data-dir "$1/data" --listen-client-urls "$url" --advertise-client-urls "$url" --log-level error \
             --listen-peer-urls "http://127.0.0.1:$((first + 1))" --initial-advertise-peer-urls "http://127.0.0.1:$((first + 1))" \
             --initial-cluster "default=http://127.0.0.1:$((first + 1))" "${@:2}" >"$1/out" 2>"$1/log" &
     else
@@ -68,46 +75,54 @@ start() { # directory flags...
     return 1
 }
 
-# Runs one suite. Writes its output and its verdict (ok, FAILED, SKIPPED) to files. Exit status 77 skips a suite; its last line has the reason.
-suite() { # name command
+# Runs one suite. Writes its output and its verdict (ok, FAILED, SKIPPED) to files. Exit status 77
+# skips a suite; its last line has the reason.
+suite() { # name command programs
     local name=$1 command=$2 server='' url='' verdict=ok status=0 began=$SECONDS
-    local own=$work/$name flags=()
+    local own=$work/$name flags=() words programs
+    read -ra words <<<"tests/clients/${command#[@!]}"
+    read -ra programs <<<"curl openssl $3"
     mkdir "$own"
     # The tests of etcd-client wait until a token has expired.
     [ "$name" != etcd-client ] || flags=(--auth-token-ttl 6)
-    case $of$command in
-    # shellcheck disable=SC2086 # The command can have an argument.
-    *!*) timeout "$seconds_max" tests/clients/${command#!} "$binary" >"$own/said" 2>&1 || status=$? ;;
-    etcd@*) echo "only Quorate has this" >"$own/said" && status=77 ;;
-    *)
-        start "$own" "${flags[@]}" >"$own/said" 2>&1 && timeout "$seconds_max" "tests/clients/${command#@}" "$url" >>"$own/said" 2>&1 || status=$?
-        [ -z "$server" ] || kill "$server" 2>/dev/null || true
-        [ -z "$server" ] || wait "$server" || [ "$of" = etcd ] || { echo "the member did not end cleanly" >>"$own/said"; status=1; }
-        ;;
-    esac
+    if ! (need "${programs[@]}"); then
+        status=77
+    elif [[ $command == '!'* ]]; then
+        timeout "$seconds_max" "${words[@]}" "$binary" || status=$?
+    elif [[ $of == etcd && $command == @* ]]; then
+        echo "only Quorate has this"
+        status=77
+    else
+        start "$own" "${flags[@]}" && timeout "$seconds_max" "${words[@]}" "$url" || status=$?
+        kill "$server" 2>/dev/null || true
+        if ! wait "$server" && [ "$of" != etcd ]; then
+            echo "the member did not end cleanly"
+            status=1
+        fi
+    fi >"$own/output" 2>&1
     case $status in 0) ;; 77) verdict=SKIPPED ;; *) verdict=FAILED ;; esac
     echo $((SECONDS - began)) >"$own/seconds"
     echo "$verdict" >"$own/verdict"
 }
 
 report() { # name title
-    local verdict said=$work/$1/said
+    local verdict output=$work/$1/output
     verdict=$(cat "$work/$1/verdict")
     printf '%-8s %s (%s s)\n' "$verdict" "$2" "$(cat "$work/$1/seconds")"
     case $verdict in
-    FAILED) sed 's/^/         /' "$said" | { head -n 300 && echo '         ...' && tail -n 100; } ;;
-    SKIPPED) tail -n 1 "$said" | sed 's/^/         /' ;;
+    FAILED) sed 's/^/         /' "$output" | { head -n 300 && echo '         ...' && tail -n 100; } ;;
+    SKIPPED) tail -n 1 "$output" | sed 's/^/         /' ;;
     esac
 }
 
 asked=" $* "
 names=() titles=()
-while IFS='|' read -r name command title; do
+while IFS='|' read -r name command programs title; do
     read -r name command <<<"$name $command"
     [ -n "$name" ] || continue
     [ $# = 0 ] || case $asked in *" $name "*) ;; *) continue ;; esac
     while [ "$(jobs -rp | wc -l)" -ge "$at_once" ]; do wait -n || true; done
-    suite "$name" "$command" &
+    suite "$name" "$command" "$programs" &
     names+=("$name") titles+=("${title# }")
 done <<<"$suites"
 [ "${#names[@]}" -gt 0 ] || { echo "no such suite: $*" >&2; exit 2; }
@@ -116,4 +131,8 @@ wait
 for i in "${!names[@]}"; do report "${names[$i]}" "${titles[$i]}"; done
 count() { cat "$work"/*/verdict | grep -c "$1" || true; }
 echo "$(count ok) passed, $(count FAILED) failed, $(count SKIPPED) skipped"
+if [ -n "${CI:-}" ] && [ "$(count SKIPPED)" != 0 ]; then
+    echo "CI is set, so every suite must run" >&2
+    exit 1
+fi
 [ "$(count FAILED)" = 0 ]

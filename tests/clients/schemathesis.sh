@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# Runs schemathesis on every operation of /openapi.json, with the member at $1. No answer may be a server error or differ from its description. The
-# requests are the same in each run. With SCHEMATHESIS_SECONDS, it continues with random requests for that time. rest/schemathesis.toml lists the
-# exceptions with their reasons, and rest/schemathesis_hooks.py shortens waits.
+# Runs schemathesis on every operation of /openapi.json, with the member at $1. No response may be a
+# server error or differ from its description. The requests are the same in each run. With
+# SCHEMATHESIS_SECONDS, it continues with random requests for that time. rest/schemathesis.toml
+# lists the exceptions with their reasons, and rest/schemathesis_hooks.py shortens waits.
 #
-# There is one worker, because Python 3.11 has one depth counter for the parsers of all threads. It fails at random when two threads parse at once.
+# There is one worker, because Python 3.11 has one depth counter for the parsers of all threads. It
+# fails at random when two threads parse at once.
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
 cd "$(mktemp -d)"

@@ -1,19 +1,60 @@
 #!/usr/bin/env bash
-# Tests the client packages in sdk/: sdk.sh LANGUAGE PROGRAM runs the tests of one package. "all" plays the scenarios of sdk/tests with clients of all
-# languages on this machine. They take the same locks.
+# Tests the SDKs in sdk/.
+#
+#     sdk.sh LANGUAGE URL   runs the tests of one SDK and its adapters with the member at URL
+#     sdk.sh all PROGRAM    plays the scenarios of sdk/tests, with all SDKs on the same locks
 set -euo pipefail
-has() { command -v "$1" >/dev/null; }
-need() { has "$1" || { echo "no $1 on this machine: the package for $2 was not tried"; exit 77; }; }
+. "$(dirname "$0")/tools.sh"
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+[ "$1" = all ] || export QUORATE=$2
 
 case $1 in
 all)
     packages=(python typescript rust)
     ! has go || packages+=(go)
     ! has mvn || packages+=(java)
-    exec sdk/tests/run.py --program "$2" --mixed "${packages[@]}"
+    sdk/tests/run.py --program "$2" --mixed "${packages[@]}"
+    # A run without one of the SDKs does not count as passed.
+    need go mvn
     ;;
-python) python3 sdk/python/tests/test_client.py ;;
-typescript) cd sdk/typescript && node --test tests/{http,session}.test.js ;;
-go) need go Go && cd sdk/go && go vet ./... && go test -count=1 ./... ;;
-java) need mvn Java && mvn -q -f sdk/java test ;;
+python)
+    cd sdk/python
+    ruff format --check --no-cache src tests
+    mypy --cache-dir "$work"
+    python3 tests/test_client.py
+    ;;
+typescript)
+    cd sdk/typescript
+    npm install --silent --ignore-scripts --no-audit --no-fund --prefer-offline
+    npm test
+    ;;
+go)
+    for module in sdk/go sdk/go/gocron; do
+        go -C "$module" vet ./...
+        CGO_ENABLED=1 go -C "$module" test -race -count=1 ./...
+    done
+    ;;
+java)
+    # The suite "all" compiles in sdk/java at the same time, so this one takes a copy. In one build,
+    # the adapter finds the SDK without an installation into the user's Maven repository.
+    mkdir -p "$work/client" "$work/shedlock"
+    cp -r sdk/java/{pom.xml,src} "$work/client"
+    cp -r sdk/java/shedlock/{pom.xml,src} "$work/shedlock"
+    cat >"$work/pom.xml" <<XML
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>quorate</groupId>
+  <artifactId>tests</artifactId>
+  <version>0</version>
+  <packaging>pom</packaging>
+  <modules>
+    <module>client</module>
+    <module>shedlock</module>
+  </modules>
+</project>
+XML
+    mvn --batch-mode --no-transfer-progress --file "$work" test
+    ;;
+*) echo "no such SDK: $1" >&2 && exit 2 ;;
 esac

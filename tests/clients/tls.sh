@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Tests TLS with etcdctl (Debian's, 3.4) and curl, and a member of the program at $1: with a certificate, without one, and with one that is revoked
-# while the member runs. OpenSSL creates the certificates, as in docs/operations.md.
+# Tests TLS with etcdctl (Debian's, 3.4) and curl, and a member of the program at $1: with a
+# certificate, without one, and with one that is revoked while the member runs. OpenSSL creates the
+# certificates, as in docs/operations.md.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/clients/tools.sh
@@ -53,7 +54,7 @@ touch "$work/index"
 echo 1000 >"$work/serial"
 echo 01 >"$work/crlnumber"
 key ca
-openssl req -x509 -key "$work/ca.key" -subj "/CN=test authority" -days 2 -addext keyUsage=critical,keyCertSign,cRLSign -out "$work/ca.pem"
+openssl req -x509 -key "$work/ca.key" -subj "/CN=test CA" -days 2 -addext keyUsage=critical,keyCertSign,cRLSign -out "$work/ca.pem"
 sign member
 sign anna
 sign berta
@@ -71,11 +72,11 @@ for _ in $(seq 200); do
 done
 [ -n "$url" ] || fail "the member did not start"
 
-patience=20s
+timeout=20s
 as() { # name, command...
     local name=$1
     shift
-    etcdctl --endpoints "$url" --command-timeout "$patience" --cacert "$work/ca.pem" --cert "$work/$name.pem" --key "$work/$name.key" "$@"
+    etcdctl --endpoints "$url" --command-timeout "$timeout" --cacert "$work/ca.pem" --cert "$work/$name.pem" --key "$work/$name.key" "$@"
 }
 [ "$(as anna put greeting hello)" = OK ] || fail "anna cannot put"
 [ "$(as berta get greeting --print-value-only)" = hello ] || fail "berta cannot get"
@@ -93,10 +94,10 @@ done
 openssl ca -config "$work/ca.conf" -revoke "$work/berta.pem" 2>/dev/null
 revocations
 for _ in $(seq 100); do
-    patience=3s as berta get greeting >/dev/null 2>&1 || break
+    timeout=3s as berta get greeting >/dev/null 2>&1 || break
     sleep 0.1
 done
-! patience=3s as berta get greeting >/dev/null 2>&1 || fail "the member accepted berta after her certificate was revoked"
+! timeout=3s as berta get greeting >/dev/null 2>&1 || fail "the member accepted berta after her certificate was revoked"
 [ "$(as anna get greeting --print-value-only)" = hello ] || fail "the member refuses anna too"
 grep -q 'WARN the TLS handshake with a client failed' "$work/log" || fail "the member logged no refused client"
 kill "$server"

@@ -1,12 +1,37 @@
-# Paths of the tools that install.sh has installed, for the client suites. They are outside the clone, so that later runs and other clones can use
-# them.
-# shellcheck shell=bash
+# Puts the tools that install.sh has installed on the PATH, and defines what the suites share.
+# Source it from bash. The tools are outside the clone, so that other clones can use them.
+# shellcheck shell=bash disable=SC2034 # The scripts that source this file use its variables.
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 tools=${QUORATE_TOOLS:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate-tools}
-# etcd 3.5.1 and its etcdctl. Those in the PATH are Debian's, 3.4.
+[[ :$PATH: == *":$tools/bin:"* ]] || export PATH=$tools/bin:$PATH
+# etcd 3.5.1 and its etcdctl. Those on the PATH are 3.4.
 etcd35=$tools/python-clients/bin
 
-# Prints arguments for pytest that leave out the tests in FILE. Each line has a test and, after "#", the reason.
+has() { # PROGRAM
+    command -v "$1" >/dev/null
+}
+
+# Prints the path of the browser for the tests, or fails.
+browser() {
+    command -v "${CHROMIUM:-chromium}" || command -v chromium-browser || command -v google-chrome
+}
+
+# Ends a suite that cannot run, or that ran only in part. run.sh reports it, and fails in CI.
+skip() { # REASON AND REMEDY
+    echo "$*"
+    exit 77
+}
+
+# Skips the rest of a suite unless these programs are installed.
+need() { # PROGRAM...
+    local program
+    for program; do
+        has "$program" || skip "needs $program: install it, then run \`make tools\`"
+    done
+}
+
+# Prints arguments for pytest that leave out the tests in FILE. Each line has a test and, after "#",
+# the reason.
 left_out() { # FILE
     sed -n 's/^\([^# ][^ ]*\) *#.*/--deselect=\1/p' "$1"
 }
@@ -17,7 +42,8 @@ served_url() { # LOG
     [ ! -e "$1" ] || sed -n 's/.* ready to serve .* urls=\(http[^ ,]*\).*/\1/p' "$1"
 }
 
-# Prints the first of COUNT consecutive free ports. They are below those that the system and tests/it select.
+# Prints the first of COUNT consecutive free ports. They are below those that the system and
+# tests/it select.
 free_ports() { # COUNT
     local first port
     for _ in $(seq 100); do

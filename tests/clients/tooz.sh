@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs the tests of the Python package tooz, with its driver for etcd3gw, on the member at $1. They skip features that this driver lacks.
+# Runs the tests of the Python package tooz, with its driver for etcd3gw, on the member at $1. They
+# skip features that this driver lacks.
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
 cd "$(mktemp -d)"

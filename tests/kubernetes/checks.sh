@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Tests in the cluster that run.sh starts. They check Kubernetes with Quorate as its store, and the manifests in deploy/kubernetes.
+# Tests in the cluster that run.sh starts. They check Kubernetes with Quorate as its store, and the
+# manifests in deploy/kubernetes.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 : "${work:?run.sh calls this}" "${binary:?}" "${image:?}"
@@ -99,7 +100,7 @@ apply() {
     done
     local service
     service=$(of service/quorate-client '{.spec.clusterIP}')
-    [ "$("$binary" get a-key --print-value-only --endpoints "http://$service:2379")" = its-value ] || failed "the service does not answer"
+    [ "$("$binary" get a-key --print-value-only --endpoints "http://$service:2379")" = its-value ] || failed "the service does not respond"
     shown "deploy/kubernetes: three members, each on a node and a disk of its own, reached by name, by address and by the service"
 }
 
@@ -174,7 +175,8 @@ disk_is_lost() {
     kubectl delete pod/quorate-2 >/dev/null
     node=${disk#disk-}
     find "$work/volumes/$node" -mindepth 1 -delete
-    # A released volume has a reference to its old claim. Without it, a new claim can use the volume.
+    # A released volume has a reference to its old claim. Without it, a new claim can use the
+    # volume.
     soon Released of "pv/$disk" '{.status.phase}'
     kubectl patch "pv/$disk" --type=json --patch '[{ "op": "remove", "path": "/spec/claimRef" }]' >/dev/null
     all_ready
@@ -182,7 +184,8 @@ disk_is_lost() {
     shown "a member whose disk is lost comes back by itself"
 }
 
-# Prints the warnings and errors of kube-apiserver about its store. Each kind of line appears once, with its number.
+# Prints the warnings and errors of kube-apiserver about its store. Each kind of line appears once,
+# with its number.
 complaints() { # phase of the test
     local lines
     lines=$(grep -E '^[EWF]' "$logs/apiserver.log" | grep -iE 'etcd|grpc|rpc error|cacher|storage' | grep -v 'has no resources' || true)

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Starts a Kubernetes with three nodes, and three members of Quorate as its store. Then it runs the command.
-# run.sh starts this script as the first process of new namespaces. All other processes there end with the script.
+# Starts a Kubernetes with three nodes, and three members of Quorate as its store. Then it runs the
+# command. run.sh starts this script as the first process of new namespaces. All other processes
+# there end with the script.
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
 : "${work:?run.sh calls this}" "${binary:?}" "${image:?}"
@@ -19,14 +20,16 @@ until_it_does() { # description, command...
     return 1
 }
 
-# Connects the pods of all nodes to one bridge. Kubernetes refuses addresses in 127.0.0.0/8 for nodes, so each node gets another one.
+# Connects the pods of all nodes to one bridge. Kubernetes refuses addresses in 127.0.0.0/8 for
+# nodes, so each node gets another one.
 network() {
     ip link set lo up
     for node in 1 2 3; do ip address add "10.99.0.$node/32" dev lo; done
     ip link add pods type bridge
     ip address add 10.88.0.1/16 dev pods
     ip link set pods up
-    # No interface has the addresses of services. kube-proxy replaces them in packets, but the packets need a route first.
+    # No interface has the addresses of services. kube-proxy replaces them in packets, but the
+    # packets need a route first.
     ip route add 10.96.0.0/16 dev pods
     echo 1 >/proc/sys/net/ipv4/ip_forward
     mkdir "$work/network"
@@ -68,7 +71,8 @@ control_plane() {
     kubectl config set-context test --cluster=test --user=admin >/dev/null
     kubectl config use-context test >/dev/null
 
-    # By default, kube-apiserver compacts and measures its store every few minutes. The test needs shorter intervals.
+    # By default, kube-apiserver compacts and measures its store every few minutes. The test needs
+    # shorter intervals.
     kube-apiserver --etcd-servers=http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379 \
         --etcd-compaction-interval=30s --etcd-count-metric-poll-period=10s --etcd-db-metric-poll-interval=10s \
         --advertise-address=10.99.0.1 --service-cluster-ip-range=10.96.0.0/16 --authorization-mode=RBAC \
@@ -90,7 +94,8 @@ node() { # number
 version = 2
 [plugins."io.containerd.grpc.v1.cri"]
   sandbox_image = "$image-pause"
-  # Kubernetes protects its own processes from a lack of memory. Some machines do not allow that, even to root.
+  # Kubernetes protects its own processes from a lack of memory. Some machines do not allow that,
+  # even to root.
   restrict_oom_score_adj = true
   [plugins."io.containerd.grpc.v1.cri".cni]
     bin_dir = "$plugins"

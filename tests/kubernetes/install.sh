@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Installs the tools for run.sh. Debian's packages provide the container runtime. The script compiles Kubernetes and CoreDNS from Go modules.
-# The first run takes a quarter of an hour on two processors. Later runs keep the programs.
+# Installs the tools for run.sh. Debian's packages provide the container runtime. The script
+# compiles Kubernetes and CoreDNS from Go modules. The first run takes a quarter of an hour on two
+# processors. Later runs keep the programs.
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
 
@@ -26,7 +27,8 @@ build=$(mktemp -d)
 trap 'rm -rf "$build"' EXIT
 mkdir -p "$kubernetes"
 
-# Kubernetes refers to its libraries by paths in its repository. As modules they have their own versions: 0.31.4 for 1.31.4.
+# Kubernetes refers to its libraries by paths in its repository. As modules they have their own
+# versions: 0.31.4 for 1.31.4.
 build_kubernetes() {
     local programs=() program itself library about=k8s.io/component-base/version client=k8s.io/client-go/pkg/version
     for program in kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubelet kubectl; do
@@ -38,7 +40,7 @@ build_kubernetes() {
     cd "$build/kubernetes"
     go mod init build
     itself=$(go mod download -json "k8s.io/kubernetes@v$version" | sed -n 's/.*"GoMod": "\(.*\)".*/\1/p')
-    for library in $(sed -n 's,.* => ./staging/src/,,p' "$itself"); do
+    sed -n 's,.* => ./staging/src/,,p' "$itself" | while read -r library; do
         go mod edit -replace "$library=$library@v0.${version#1.}"
     done
     go get "k8s.io/kubernetes@v$version"

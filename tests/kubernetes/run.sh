@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# Tests deploy/kubernetes in a Kubernetes with three nodes on this machine: run.sh PROGRAM [COMMAND...]. Quorate is also the store of that Kubernetes.
-# The script runs checks.sh in the cluster, or COMMAND, for example a shell with kubectl.
-# The script needs root, because the cluster has its own namespaces for processes, mounts and the network. It leaves nothing on the machine.
-# QUORATE_KUBERNETES_STORE=PROGRAM selects another store for Kubernetes. With etcd, it shows whether Quorate causes a warning.
+# Tests deploy/kubernetes in a Kubernetes with three nodes on this machine: run.sh PROGRAM
+# [COMMAND...]. Quorate is also the store of that Kubernetes. The script runs checks.sh in the
+# cluster, or COMMAND, for example a shell with kubectl. The script needs root, because the cluster
+# has its own namespaces for processes, mounts and the network. It leaves nothing on the machine.
+# QUORATE_KUBERNETES_STORE=PROGRAM selects another store for Kubernetes. With etcd, it shows whether
+# Quorate causes a warning.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/kubernetes/tools.sh
@@ -19,7 +21,8 @@ finish() {
     [ -z "$cluster" ] || kill -KILL "$cluster" 2>/dev/null || true
     [ -z "$cluster" ] || wait "$cluster" 2>/dev/null || true
     podman rmi --force "$image" "$image-pause" "$image-base" >/dev/null 2>&1 || true
-    # The cgroups have no namespace of their own here. So those of the containers remain, without processes.
+    # The cgroups have no namespace of their own here. So those of the containers remain, without
+    # processes.
     local container
     for container in "$work"/node-*/containerd/io.containerd.grpc.v1.cri/*/*; do
         [ -d "$container" ] || continue

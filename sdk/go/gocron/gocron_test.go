@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
+	"github.com/google/uuid"
 
 	quorate "quorate/sdk/go"
 	adapter "quorate/sdk/go/gocron"
 )
 
 // startReplicas starts three schedulers with the same job. The channel gets the number of each replica that runs it.
-func startReplicas(t *testing.T, option func(*quorate.Client) gocron.SchedulerOption, job func(replica int) gocron.JobDefinition) ([]*quorate.Client, chan int) {
+func startReplicas(t *testing.T, option func(*quorate.Client) gocron.SchedulerOption, job func(replica int) gocron.JobDefinition, listeners ...gocron.EventListener) ([]*quorate.Client, chan int) {
 	if os.Getenv("QUORATE") == "" {
 		t.Skip("QUORATE names no member")
 	}
@@ -25,7 +26,7 @@ func startReplicas(t *testing.T, option func(*quorate.Client) gocron.SchedulerOp
 			t.Fatal(err)
 		}
 		task := gocron.NewTask(func() { runs <- replica })
-		if _, err := scheduler.NewJob(job(replica), task, gocron.WithName(name)); err != nil {
+		if _, err := scheduler.NewJob(job(replica), task, gocron.WithName(name), gocron.WithEventListeners(listeners...)); err != nil {
 			t.Fatal(err)
 		}
 		scheduler.Start()
@@ -42,16 +43,22 @@ func TestLockerLetsOneReplicaRunAJob(t *testing.T) {
 	option := func(q *quorate.Client) gocron.SchedulerOption {
 		return gocron.WithDistributedLocker(adapter.NewLocker(q))
 	}
-	due := time.Now().Add(500 * time.Millisecond)
-	last := make(chan struct{})
+	due := time.Now().Add(5 * time.Second) // gocron refuses a time that has passed.
+	skips := make(chan struct{}, 3)
 	_, runs := startReplicas(t, option, func(replica int) gocron.JobDefinition {
 		clock := time.Duration(replica) * 500 * time.Millisecond // The clocks of the others are late.
 		return gocron.OneTimeJob(gocron.OneTimeJobStartDateTime(due.Add(clock)))
-	})
-	time.AfterFunc(time.Until(due.Add(2*time.Second)), func() { close(last) })
-	<-last
-	if len(runs) != 1 {
-		t.Errorf("the job ran %d times", len(runs))
+	}, gocron.AfterLockError(func(uuid.UUID, string, error) { skips <- struct{}{} }))
+	count := 0
+	for range 3 {
+		select {
+		case <-runs:
+			count++
+		case <-skips:
+		}
+	}
+	if count != 1 {
+		t.Errorf("the job ran %d times", count)
 	}
 }
 

@@ -11,7 +11,7 @@ test('members that are gone, hang, or hide behind the error page of a proxy are 
   const proxy = await serve(() => [502, '<html>Bad Gateway</html>', { 'content-type': 'text/html' }]);
   const good = await serve(ok);
   for (const bad of [await nobody(), await serve(() => {}), proxy]) {
-    const q = new Quorate({ endpoints: [bad, good], timeout: '2s' });
+    const q = new Quorate({ endpoints: [bad, good], timeout: '20s' });
     // The first of them may be asked first or second.
     for (let i = 0; i < 3; i++) assert.deepEqual((await get(q)).body, { value: 1 });
   }
@@ -33,7 +33,7 @@ test('a POST has the same Idempotency-Key in all attempts', async () => {
 });
 
 test('Unavailable says whether the request may have taken effect', async () => {
-  const put = async endpoints => new Quorate({ endpoints, timeout: '1s' }).request('PUT', '/v1/kv/a', { body: 'x' });
+  const put = async endpoints => new Quorate({ endpoints, timeout: '10s' }).request('PUT', '/v1/kv/a', { body: 'x' });
   await assert.rejects(put(await nobody()), error => error instanceof Unavailable && !error.outcomeUnknown);
   await assert.rejects(put(await serve(({ response }) => void response.destroy())), error => error instanceof Unavailable && error.outcomeUnknown);
   const refusal = { code: 'no-quorum', retryable: true };

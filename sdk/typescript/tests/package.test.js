@@ -24,7 +24,7 @@ test('the examples of the README compile, also without the types of Node.js', as
   const [, example] = /```ts\n(.*?)```/s.exec(await read('README.md'));
   const more = `
     type Shop = { 'pool.size': number };
-    declare const [db, update, balance, pool, sendInvoices]: any[];
+    declare const [payInvoices, pool, sendInvoices]: any[];
     async function more() { await using held = await q.lock('nightly', { wait: '2s' }); const token: number = held.token; held.check(); }
     // @ts-expect-error a duration has a unit
     q.lock('nightly', { wait: 2 });

@@ -7,7 +7,7 @@ import { LockHeld, LockLost, Quorate } from '../index.js';
 import { member } from './fake.js';
 
 const lost = held => held.signal.aborted || once(held.signal, 'abort');
-const short = { client_deadline: '1.5s', keepalive_interval: '1s', disconnect_grace: '0.6s' };
+const short = { client_deadline: '8s', keepalive_interval: '2s', disconnect_grace: '6s' };
 const nothing = () => undefined;
 /** Resolves when the fake member has had `count` such requests. */
 const requests = async (fake, what, count) => {
@@ -36,7 +36,7 @@ test('without answers to keepalives the lock is lost at its deadline, and the pr
 test('after the event loop was blocked for longer than the deadline, the first check throws', async () => {
   const q = new Quorate({ endpoints: (await member({}, short)).url });
   const held = await q.lock('a');
-  for (const end = performance.now() + 1600; performance.now() < end; );
+  for (const end = performance.now() + 8100; performance.now() < end; );
   assert.equal(held.signal.aborted, false, 'no timer has run yet');
   assert.throws(() => held.check(), LockLost);
   assert.equal(held.signal.aborted, true);
@@ -64,7 +64,7 @@ test('a stream that the member closes by goaway leaves the session all of its ti
   await streams(fake, 1);
   fake.tell('goaway', { retry_after: '600s' });
   fake.streams[0].end();
-  await pause(1500);
+  await pause(7000);
   held.check();
   await q.close();
 });

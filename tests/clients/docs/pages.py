@@ -1,8 +1,5 @@
 """Data for the pages: their files, their settings, and the commands that cannot run here, with the reasons."""
 
-import os
-from pathlib import Path
-
 # Files that a page expects, by page.
 JOB = {"job.sh": "#!/bin/sh\necho working\n"}
 FILES = {
@@ -28,11 +25,10 @@ MEMBERS = "42b4c95db84f2660, started, n3, â€¦\n9e85cc091d4d15bb, started, n2, â€
 LOST_MAJORITY = f"""{CLUSTER} && deploy/local/cluster.sh stop n1 n2
 until command curl -s 127.0.0.1:2383/health | grep 'NO LEADER'; do sleep 0.1; done"""
 # The etcd that ../install.sh installs.
-ETCD = Path(os.environ.get("QUORATE_TOOLS") or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "quorate-tools", "python-clients/bin/etcd")
-FROM_ETCD = f"""member; command quorate --data-dir new --listen-client-urls http://127.0.0.2:2379 --listen-peer-urls http://127.0.0.2:2380 2>new.log &
-{ETCD} --data-dir old --listen-client-urls http://127.0.0.3:2379 --advertise-client-urls http://127.0.0.3:2379 --listen-peer-urls http://127.0.0.3:2380 2>old.log &
+FROM_ETCD = """member; command quorate --data-dir new --listen-client-urls http://127.0.0.2:2379 --listen-peer-urls http://127.0.0.2:2380 2>new.log &
+etcd-3.5 --data-dir old --listen-client-urls http://127.0.0.3:2379 --advertise-client-urls http://127.0.0.3:2379 --listen-peer-urls http://127.0.0.3:2380 2>old.log &
 until command curl -sf 127.0.0.3:2379/health && command curl -sf 127.0.0.2:2379/health; do kill -0 $! || break; sleep 0.05; done
-kill -0 $! || {{ cat old.log; false; }}"""
+kill -0 $! || { cat old.log; false; }"""
 OPERATIONS = {
     "Starting a cluster": (f"{ENDPOINTS}; deploy/local/cluster.sh start n2 n3", None),
     "Growing": (CLUSTER, MEMBERS),

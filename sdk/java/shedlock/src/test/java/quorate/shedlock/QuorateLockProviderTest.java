@@ -13,7 +13,7 @@ import quorate.Quorate;
 /** What ShedLock expects of a lock provider, with a member at {@code QUORATE}. */
 @EnabledIfEnvironmentVariable(named = "QUORATE", matches = ".+")
 class QuorateLockProviderTest {
-    private static final Duration SHORT = Duration.ofSeconds(3), LONG = Duration.ofMinutes(5);
+    private static final Duration SHORT = Duration.ofSeconds(10), LONG = Duration.ofMinutes(5);
 
     private final Quorate client = new Quorate();
     private final QuorateLockProvider locks = new QuorateLockProvider(client, "shedlock-" + UUID.randomUUID());

@@ -1,0 +1,58 @@
+#!/usr/bin/env python3
+"""Prints the licences and notices of the crates in the program: licenses.py TARGET..."""
+
+import json
+import re
+import subprocess
+import sys
+from collections import defaultdict
+from pathlib import Path
+from zipfile import ZipFile
+
+NOTICE = re.compile(r"(licen[sc]e|unlicense|copying|copyright|notice)(?!.*\.(rs|jsx?)$)", re.I)
+
+
+def cargo(*arguments):
+    return subprocess.check_output(["cargo", *arguments, "--locked"], text=True)
+
+
+def dependencies(targets):
+    """Yields the name and the metadata of each foreign crate in the program."""
+    # Build dependencies count, because one of them brings the files of Swagger UI.
+    options = ["--package=quorate", "--edges=normal,build", "--prefix=none"]
+    tree = cargo("tree", *options, *(f"--target={target}" for target in targets))
+    linked = {" ".join(line.split()[:2]) for line in tree.splitlines()}
+    for crate in json.loads(cargo("metadata", "--format-version=1"))["packages"]:
+        name = f"{crate['name']} v{crate['version']}"
+        if crate["source"] and name in linked:
+            yield name, crate
+
+
+def notices(crate):
+    """Yields the texts of a crate, including those of the code that it bundles."""
+    for path in sorted(Path(crate["manifest_path"]).parent.rglob("*")):
+        if path.is_file() and NOTICE.match(path.name):
+            yield path.read_text(errors="replace").strip()
+        elif path.suffix == ".zip" and crate["name"].endswith("-vendored"):
+            with ZipFile(path) as archive:
+                for name in archive.namelist():
+                    if NOTICE.match(Path(name).name):
+                        yield archive.read(name).decode().strip()
+
+
+def main():
+    print("Quorate is built from these crates. Their licences and notices follow the list.")
+    print("A crate with * ships no text: the standard text of its licence applies.\n")
+    users = defaultdict(set)
+    for name, crate in dependencies(sys.argv[1:]):
+        texts = list(notices(crate))
+        origin = ", ".join(filter(None, [*crate["authors"], crate["repository"]]))
+        print(f"{name}{'' if texts else ' *'}: {crate['license']}; {origin}")
+        for text in texts:
+            users[text].add(name)
+    for text, names in users.items():
+        print("", "=" * 80, *sorted(names), "", text, sep="\n")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,7 @@
+#!/usr/bin/env bash
+# Runs the commands of the README and the guides with the program at $1: docs/run.py.
+set -euo pipefail
+. "$(dirname "$0")/tools.sh"
+[ "$(id -u)" = 0 ] || unshare --map-root-user --net true ||
+    skip "needs user namespaces: allow them, as tests/clients/README.md describes"
+exec "$here/docs/run.py" "$@"

@@ -1,0 +1,5 @@
+#!/usr/bin/env bash
+# Compares the feature flags of the member at $1 with flagd's evaluator: node/flags.test.mjs.
+set -euo pipefail
+. "$(dirname "$0")/tools.sh"
+QUORATE=$1 NODE_PACKAGES=$tools/node node --test "$here/node/flags.test.mjs"
