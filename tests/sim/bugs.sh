@@ -1,24 +1,30 @@
 #!/usr/bin/env bash
-# Runs the simulation once for each mistake that can be compiled into the code on purpose, and prints the seed that finds it. The script fails if no
-# seed finds a mistake. SEEDS is the number of seeds to try; arguments are for cargo. docs/reliability.md has the last results.
+# Runs the simulation once for each seeded bug, and prints the seed that finds it. Fails if no seed
+# finds a bug. SEEDS is the number of seeds to try. docs/reliability.md has the last results.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-seeds=${SEEDS:-2000}
-export RUSTFLAGS="--cfg tokio_unstable" RUSTC_WORKSPACE_WRAPPER=$PWD/tests/sim/with_bugs.sh
-export CARGO_TARGET_DIR=target/sim
-export RUST_BACKTRACE=0 QUORATE_SIM_SEEDS=$seeds
-cargo=${CARGO:-cargo}
-"$cargo" test "$@" -p sim --no-run --quiet
+export RUST_BACKTRACE=0 QUORATE_SIM_SEEDS=${SEEDS:-2000}
 
-missed=0
+simulate() {
+    "${CARGO:-cargo}" test --profile sim -p sim --lib --features seeded-bugs "$@"
+}
+
+# Lines are joined first, because rustfmt may wrap a call.
+bugs=$(find src recipes -name '*.rs' -exec cat {} + | tr -d '\n' |
+    grep -oE 'seeded_bug\( *"[^"]+"' | cut -d '"' -f 2 | sort -u)
+
+simulate --no-run
+
+status=0
 while read -r bug; do
-    if output=$(QUORATE_BUG=$bug "$cargo" test "$@" --quiet -p sim no_seed -- --nocapture 2>/dev/null); then
-        printf '%-45s not found in %s seeds\n' "$bug" "$seeds"
-        missed=1
-    else
-        found=$(grep -A1 -m1 'breaks promises' <<<"$output" | tr -d '\n' | sed 's/ breaks promises:  */: /')
-        printf '%-45s %s\n' "$bug" "$found"
+    if output=$(QUORATE_BUG=$bug simulate no_seed -- --nocapture 2>&1 </dev/null); then
+        result="not found in $QUORATE_SIM_SEEDS seeds"
+        status=1
+    elif ! result=$(grep -m 1 -oE 'seed [0-9]+: .*' <<<"$output"); then
+        result="the simulation itself failed: $(tail -n 20 <<<"$output")"
+        status=1
     fi
-done < <(grep -rhoE 'seeded_bug\("[^"]+"\)' src recipes --include=*.rs | sed 's/.*("\(.*\)")/\1/' | sort -u)
-exit $missed
+    printf '%-45s %s\n' "$bug" "$result"
+done <<<"$bugs"
+exit "$status"

@@ -10,7 +10,7 @@ use openraft::{SnapshotPolicy, StepDownPolicy};
 use crate::{Error, MemberInfo, Reconfiguration};
 
 /// Minimum timeout of a question. If members are far apart, it is half an election timeout.
-const ANSWER_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
 /// Log entries kept behind a snapshot, so that a member that was absent briefly catches up without
 /// one (etcd's figure).
@@ -122,8 +122,8 @@ impl Config {
     }
 
     /// Timeout of a question to a member.
-    pub(crate) fn answer_timeout(&self) -> Duration {
-        ANSWER_TIMEOUT_MIN.max(self.election_timeout / 2)
+    pub(crate) fn response_timeout(&self) -> Duration {
+        RESPONSE_TIMEOUT_MIN.max(self.election_timeout / 2)
     }
 
     /// Length of the pauses in which a leader without a quorum sends no heartbeats. Each of its
@@ -168,9 +168,8 @@ impl Config {
             heartbeat_min_interval: Some(heartbeat_suppression(heartbeat, shortest)),
             election_timeout_min: shortest,
             election_timeout_max: longest,
-            // Without this, a leader that restarts within its term would append at indexes whose
-            // lost entries others have committed: two members would have different entries under
-            // one log id forever. It has to win an election like any other member.
+            // Otherwise a former leader raises the term at its start, without a pre-vote, and may
+            // depose its successor.
             enable_leader_restore: Some(false),
             // A member that was cut off asks before it raises the term, so its return deposes no
             // leader.
@@ -204,10 +203,10 @@ impl Config {
 }
 
 /// Time for which an acknowledged message replaces the next heartbeat: at most one interval. The
-/// sum of interval, suppression and openraft's tick (13/64 of an interval) stays below the shortest
-/// election timeout.
+/// sum of interval, suppression and a fifth of an interval for late timers stays below the
+/// shortest election timeout.
 fn heartbeat_suppression(heartbeat: u64, shortest: u64) -> u64 {
-    let gap = heartbeat + heartbeat * 13 / 64 + 1;
+    let gap = heartbeat + heartbeat / 5 + 1;
     shortest.saturating_sub(gap + 1).min(heartbeat)
 }
 
@@ -229,7 +228,7 @@ mod tests {
         assert_eq!(
             raft.enable_leader_restore,
             Some(false),
-            "lost entries could be replaced in the same term"
+            "a restart could depose the next leader"
         );
         assert_eq!(raft.enable_pre_vote, Some(true));
         assert_eq!(raft.allow_log_reversion, None);

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::Either;
-use openraft::TokioRuntime;
 use openraft::async_runtime::AsyncRuntime;
+use openraft::impls::TokioRuntime;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
@@ -26,7 +26,7 @@ tokio::task_local! {
 }
 
 /// Number of recorded tasks at which completed ones are removed for the first time.
-const NOTED_MIN: usize = 64;
+const RECORDED_MIN: usize = 64;
 
 /// A process of a simulated member, from a start to a crash. Clones are the same process.
 #[derive(Clone, Debug)]
@@ -48,8 +48,8 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Tasks {
-    noted: Vec<AbortHandle>,
-    /// Length of `noted` at which completed tasks are removed.
+    recorded: Vec<AbortHandle>,
+    /// Length of `recorded` at which completed tasks are removed.
     forget_at: usize,
     is_over: bool,
 }
@@ -65,7 +65,7 @@ impl SimProcess {
     #[must_use]
     pub fn with_clock(seed: u64, clock: u32) -> Self {
         let tasks = Mutex::new(Tasks {
-            forget_at: NOTED_MIN,
+            forget_at: RECORDED_MIN,
             ..Tasks::default()
         });
         Self {
@@ -136,7 +136,7 @@ impl SimProcess {
         if tasks.is_over {
             handle.abort();
         } else {
-            tasks.note(handle.abort_handle());
+            tasks.record(handle.abort_handle());
         }
         handle
     }
@@ -144,12 +144,12 @@ impl SimProcess {
     /// Ends all tasks that were spawned in this process, and all later ones. They are dropped when
     /// the runtime polls them next.
     pub fn end(&self) {
-        let noted = {
+        let recorded = {
             let mut tasks = self.shared.tasks.lock();
             tasks.is_over = true;
-            std::mem::take(&mut tasks.noted)
+            std::mem::take(&mut tasks.recorded)
         };
-        noted.iter().for_each(AbortHandle::abort);
+        recorded.iter().for_each(AbortHandle::abort);
     }
 
     /// The next seed: SplitMix64.
@@ -191,12 +191,12 @@ pub fn secret() -> [u64; 2] {
 }
 
 impl Tasks {
-    fn note(&mut self, task: AbortHandle) {
-        if self.noted.len() >= self.forget_at {
-            self.noted.retain(|task| !task.is_finished());
-            self.forget_at = (2 * self.noted.len()).max(NOTED_MIN);
+    fn record(&mut self, task: AbortHandle) {
+        if self.recorded.len() >= self.forget_at {
+            self.recorded.retain(|task| !task.is_finished());
+            self.forget_at = (2 * self.recorded.len()).max(RECORDED_MIN);
         }
-        self.noted.push(task);
+        self.recorded.push(task);
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use futures::future::BoxFuture;
 use openraft::errors::{InitializeError, RaftError};
 use parking_lot::Mutex;
-use state::{Machine, StorePlace};
+use state::{Machine, StoreLocation};
 use tokio::sync::{mpsc, watch};
 use transport::{Dialer, Peer};
 
@@ -34,7 +34,7 @@ use crate::log::purge::purge;
 use crate::membership::refused_joins::RefusedJoins;
 use crate::membership::removal::RemovalTask;
 use crate::membership::silent_members::SilentMembers;
-use crate::membership::voter_selection::{LOOK_INTERVAL_MAX, VotesTask};
+use crate::membership::voter_selection::{CHECK_INTERVAL_MAX, VotesTask};
 use crate::peers::Peers;
 use crate::peers::counted_peer::CountedPeer;
 use crate::peers::metrics::Metrics;
@@ -54,7 +54,7 @@ pub struct Parts {
     /// The state machine, as of the end of the last process.
     pub machine: Machine,
     /// The place of its store, where a received one is also built.
-    pub place: Arc<dyn StorePlace>,
+    pub location: Arc<dyn StoreLocation>,
     /// The log.
     pub log: OpenedLog,
     /// Opens connections to the other members.
@@ -92,7 +92,7 @@ pub fn start(config: Config, parts: Parts) -> BoxFuture<'static, Result<Started,
 async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
     let Parts {
         machine,
-        place,
+        location,
         log,
         dialer,
         sink,
@@ -110,7 +110,7 @@ async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
     {
         return Err(not_a_member());
     }
-    let snapshots = SnapshotReceiver::new(place, log.execution());
+    let snapshots = SnapshotReceiver::new(location, log.execution());
     let Storage {
         log,
         thread,
@@ -322,7 +322,7 @@ fn serve(
         reads,
         leadership,
         leader_lease,
-        lease_authority: OnceLock::new(),
+        lease_source: OnceLock::new(),
         hash_source: OnceLock::new(),
         report_source: OnceLock::new(),
         is_stopping: AtomicBool::new(false),
@@ -349,13 +349,13 @@ fn watch_members(config: &Config, tasks: &mut Tasks, removal: RemovalTask) {
     tasks.spawn_until_stopping("the watch of the membership", removal.run());
     let task = ReachabilityTask {
         handle: handle.clone(),
-        interval: config.answer_timeout(),
+        interval: config.response_timeout(),
     };
     tasks.spawn_until_stopping("the calls to the leader", task.run());
     let drops = config.reconfiguration.is_automatic && config.join_policy.is_authenticated;
     let task = VotesTask {
         handle,
-        interval: config.election_timeout.min(LOOK_INTERVAL_MAX),
+        interval: config.election_timeout.min(CHECK_INTERVAL_MAX),
         drops,
     };
     tasks.spawn_until_stopping("the watch of the votes", task.run());
@@ -376,8 +376,8 @@ fn durable(machine: &Machine) -> Result<Option<Durable>, Error> {
 }
 
 /// The very first start founds the cluster, like that of every founder, unless this member joins
-/// one. At a later start, the only voter of its cluster becomes a candidate at once, instead of at
-/// openraft's next tick.
+/// one. At a later start, the only voter of its cluster becomes a candidate at once. openraft does
+/// that by itself only if the member's last vote was for itself.
 async fn begin(raft: &Raft, config: &Config, is_new: bool) -> Result<(), Error> {
     if is_new && config.members.is_empty() {
         return Ok(());
@@ -396,18 +396,14 @@ async fn begin(raft: &Raft, config: &Config, is_new: bool) -> Result<(), Error> 
         };
     }
     // Read from Raft's state, because the metrics are empty before its first step.
-    let voters = raft
-        .with_raft_state(|state| {
-            state
-                .membership_state
-                .effective()
-                .voter_ids()
-                .collect::<Vec<_>>()
+    let member = config.member.get();
+    let needs_election = raft
+        .with_raft_state(move |state| {
+            let is_sole_voter = state.membership_state.effective().voter_ids().eq([member]);
+            is_sole_voter && state.vote_ref().leader_id().voted_for != member
         })
         .await;
-    let is_sole_voter =
-        voters.map_err(|fatal| Error::Stopped(fatal.to_string()))? == [config.member.get()];
-    if is_sole_voter {
+    if needs_election.map_err(|fatal| Error::Stopped(fatal.to_string()))? {
         raft.trigger()
             .elect(false)
             .await

@@ -6,7 +6,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use model::{Level, LogIndex, Term};
+use model::{ClusterVersion, LogIndex, Term};
 use openraft::alias::{
     CommittedLeaderIdOf, EntryOf, LogIdOf, StoredMembershipOf, VoteOf, WatchReceiverOf,
 };
@@ -19,8 +19,8 @@ use crate::ProposeError;
 use crate::propose::admission::Admitted;
 use crate::runtime::Runtime;
 
-pub(crate) type Payload = openraft::EntryPayload<Command, u64, MemberInfo>;
-pub(crate) type Membership = openraft::Membership<u64, MemberInfo>;
+pub(crate) type Payload = openraft::impls::EntryPayload<Command, Membership>;
+pub(crate) type Membership = openraft::impls::Membership<u64, MemberInfo>;
 pub(crate) type Entry = EntryOf<TypeConfig>;
 pub(crate) type RaftLogId = LogIdOf<TypeConfig>;
 pub(crate) type StoredMembership = StoredMembershipOf<TypeConfig>;
@@ -40,11 +40,15 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::impls::ChangeMembers<u64, MemberInfo>;
     type Payload = Payload;
-    type Entry =
-        openraft::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Payload>;
+    type Entry = openraft::impls::Entry<
+        <Self::LeaderId as openraft::vote::RaftLeaderId>::Committed,
+        Payload,
+    >;
     type Responder<T>
-        = Answer<T>
+        = ProposalResponder<T>
     where
         T: Send + 'static;
     type Batch<T>
@@ -73,29 +77,29 @@ impl fmt::Display for Command {
 
 /// Receives openraft's answer to a proposal, and keeps the proposal's place in the pipeline until
 /// then.
-pub(crate) struct Answer<T> {
+pub(crate) struct ProposalResponder<T> {
     waiting: oneshot::Sender<Result<T, ProposeError>>,
-    _place: Admitted,
+    _permit: Admitted,
 }
 
-impl<T> std::fmt::Debug for Answer<T> {
+impl<T> std::fmt::Debug for ProposalResponder<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Answer")
+        f.write_str("ProposalResponder")
     }
 }
 
-impl<T: Send + 'static> Responder<TypeConfig, T> for Answer<T> {
+impl<T: Send + 'static> Responder<TypeConfig, T> for ProposalResponder<T> {
     fn on_complete(self, result: T) {
         // Fails when the caller has given up. The entry is applied all the same.
         let _ = self.waiting.send(Ok(result));
     }
 }
 
-impl<T> Answer<T> {
-    pub(crate) fn new(waiting: oneshot::Sender<Result<T, ProposeError>>, place: Admitted) -> Self {
+impl<T> ProposalResponder<T> {
+    pub(crate) fn new(waiting: oneshot::Sender<Result<T, ProposeError>>, permit: Admitted) -> Self {
         Self {
             waiting,
-            _place: place,
+            _permit: permit,
         }
     }
 
@@ -133,7 +137,7 @@ pub struct MemberInfo {
     pub voting_role: VotingRole,
     /// Newest level that its build supports, as announced at its last start; 0 until it has
     /// started.
-    pub newest_level: Level,
+    pub max_cluster_version: ClusterVersion,
 }
 
 /// Eligibility of a member to vote. Raft's configuration has the present voters.

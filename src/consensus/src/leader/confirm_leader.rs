@@ -7,13 +7,11 @@
 //! single other member suffices: a follower sends it with its own question, and the leader asks one
 //! member for its own reads. In larger clusters it asks all.
 //!
-//! The confirmation does not rely on a lease, since openraft forgets its lease at a restart and
-//! clocks may differ. Nor on metrics, which lag: votes are read from Raft's own state. A vote from
-//! before a member's restart cannot pass for a leader's, because no leader is restored
-//! (`config.rs`). Nor does it use openraft's `ReadIndex`, which dates acknowledgements by the last
-//! time an entry was sent. A delayed acknowledgement of a follower that has another leader by now
-//! could pass for an answer to a later request without entries. Votes answer exactly one question
-//! each.
+//! The confirmation does not rely on a lease, since clocks may differ. Nor on metrics, which lag:
+//! votes are read from Raft's own state. A vote from before a member's restart cannot pass for a
+//! leader's, because openraft restores no leader without an election. Nor does it use openraft's
+//! `ReadIndex`, which must infer the request that an acknowledgement belongs to. Each vote is the
+//! response to exactly one request.
 
 use std::time::Duration;
 
@@ -32,7 +30,7 @@ use crate::peers::frames;
 use crate::types::{TypeConfig, Vote};
 
 /// Time after which all members are asked instead of one.
-const PATIENCE: Duration = Duration::from_millis(20);
+const TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Members with the votes that they had when they were asked.
 type Votes = Vec<(u64, Vote)>;
@@ -49,17 +47,17 @@ enum Support {
 
 /// The present vote of a member.
 pub(crate) async fn vote_of(raft: &Raft) -> Option<Vote> {
-    look(raft, |state| *state.vote_ref()).await
+    read_raft_state(raft, |state| *state.vote_ref()).await
 }
 
 /// Reads Raft's state; none when Raft has stopped. openraft's own `with_raft_state` would log an
 /// error for each caller that gives up.
-async fn look<T: Send + 'static>(
+async fn read_raft_state<T: Send + 'static>(
     raft: &Raft,
-    look: impl FnOnce(&RaftState<TypeConfig>) -> T + Send + 'static,
+    read_raft_state: impl FnOnce(&RaftState<TypeConfig>) -> T + Send + 'static,
 ) -> Option<T> {
-    let (answer, seen) = oneshot::channel();
-    raft.external_request(move |state| drop(answer.send(look(state))))
+    let (reply, seen) = oneshot::channel();
+    raft.external_request(move |state| drop(reply.send(read_raft_state(state))))
         .await
         .ok()?;
     seen.await.ok()
@@ -75,7 +73,7 @@ pub(crate) async fn confirmed_by(raft: &Raft, member: u64, other: u64, vote: Vot
 }
 
 async fn support(raft: &Raft, member: u64, votes: Votes) -> Result<Support, ReadIndexError> {
-    let support = look(raft, move |state| {
+    let support = read_raft_state(raft, move |state| {
         let own = state.vote_ref();
         // Until an entry of its own term is committed, a leader's commit index may be too low.
         let committed = state
@@ -145,26 +143,26 @@ impl Confirmation {
             .roster
             .others_of_three(self.handle.config.member.get());
         let Some(other) = others.get(self.passed % others.len().max(1)) else {
-            return self.ask_all().await;
+            return self.query_all().await;
         };
-        let answer = {
-            let mut asked = std::pin::pin!(self.ask_one(*other));
-            match timeout(PATIENCE, &mut asked).await {
+        let reply = {
+            let mut request = std::pin::pin!(self.query_one(*other));
+            match timeout(TIMEOUT, &mut request).await {
                 Ok(Some(index)) => return Ok(Some(index)),
-                Ok(None) => self.ask_all().await,
+                Ok(None) => self.query_all().await,
                 Err(_elapsed) => tokio::select! {
                     biased;
-                    Some(index) = asked => Ok(Some(index)),
-                    answer = self.ask_all() => answer,
+                    Some(index) = request => Ok(Some(index)),
+                    reply = self.query_all() => reply,
                 },
             }
         };
         self.passed += 1;
-        answer
+        reply
     }
 
-    async fn ask_one(&self, other: u64) -> Option<u64> {
-        let vote = self.ask(other).await?;
+    async fn query_one(&self, other: u64) -> Option<u64> {
+        let vote = self.request_vote(other).await?;
         confirmed_by(
             &self.handle.raft,
             self.handle.config.member.get(),
@@ -174,7 +172,7 @@ impl Confirmation {
         .await
     }
 
-    async fn ask_all(&self) -> Result<Option<u64>, ReadIndexError> {
+    async fn query_all(&self) -> Result<Option<u64>, ReadIndexError> {
         let others = match support(
             &self.handle.raft,
             self.handle.config.member.get(),
@@ -186,11 +184,11 @@ impl Confirmation {
             Support::None => return Ok(None),
             Support::Open(others) => others,
         };
-        let ask = |other| async move { Some((other, self.ask(other).await?)) };
-        let mut asked: FuturesUnordered<_> = others.into_iter().map(ask).collect();
+        let request = |other| async move { Some((other, self.request_vote(other).await?)) };
+        let mut request: FuturesUnordered<_> = others.into_iter().map(request).collect();
         let mut votes = Votes::new();
-        while let Some(answer) = asked.next().await {
-            votes.extend(answer);
+        while let Some(reply) = request.next().await {
+            votes.extend(reply);
             if let Support::Confirmed(index) = support(
                 &self.handle.raft,
                 self.handle.config.member.get(),
@@ -205,11 +203,11 @@ impl Confirmation {
     }
 
     /// The vote of another member.
-    async fn ask(&self, other: u64) -> Option<Vote> {
+    async fn request_vote(&self, other: u64) -> Option<Vote> {
         match self
             .handle
             .peers
-            .ask_for_reads(other, None, self.handle.config.answer_timeout())
+            .request_reads(other, None, self.handle.config.response_timeout())
             .await?
         {
             Outcome::Vote(vote) => frames::read_vote(Some(vote)).ok(),

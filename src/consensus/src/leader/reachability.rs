@@ -24,7 +24,7 @@ use crate::handle::Handle;
 /// Number of consecutive checks without a call after which a follower counts as unable to call.
 /// Checks are at least half a second apart: it can take three seconds to detect a lost connection
 /// and open it again.
-const LOOKS: u32 = 6;
+const CHECKS: u32 = 6;
 
 /// Calls the leader, or counts the calls of the followers.
 pub(crate) struct ReachabilityTask {
@@ -44,21 +44,21 @@ impl ReachabilityTask {
             let called = std::mem::take(&mut *self.handle.recent_callers.lock());
             let known = *self.handle.leadership().borrow();
             match known {
-                // The call itself counts, not its answer.
+                // The call itself counts, not its response.
                 Leadership::Follower { leader } => {
                     self.handle
                         .peers
-                        .ask_for_reads(leader.get(), None, self.interval)
+                        .request_reads(leader.get(), None, self.interval)
                         .await;
                 }
-                Leadership::Leader { term } => self.look(term, &called, &mut silent).await,
+                Leadership::Leader { term } => self.check(term, &called, &mut silent).await,
                 Leadership::None => {}
             }
         }
     }
 
     /// Checks once, and hands over if necessary.
-    async fn look(&self, term: Term, called: &BTreeSet<u64>, silent: &mut Silent) {
+    async fn check(&self, term: Term, called: &BTreeSet<u64>, silent: &mut Silent) {
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("leader that cannot be called") {
             return;
@@ -71,7 +71,7 @@ impl ReachabilityTask {
         if !handle
             .applied
             .roster
-            .is_quorum(&silent.look(term, &following, called))
+            .is_quorum(&silent.check(term, &following, called))
         {
             return;
         }
@@ -91,11 +91,7 @@ impl ReachabilityTask {
             "a majority of the members cannot reach this leader, which hands over: check its peer port and its peer URL"
         );
         if let Err(error) = handle
-            .hand_over_unreachable(
-                term,
-                target,
-                Instant::now() + handle.config.election_timeout,
-            )
+            .announce(target, Instant::now() + handle.config.election_timeout)
             .await
         {
             tracing::warn!(%error, %target, "could not hand the leadership over");
@@ -110,22 +106,22 @@ struct Silent {
     term: Option<Term>,
     /// Number of consecutive checks without a call. A check at which the voter did not follow does
     /// not count.
-    looks: BTreeMap<u64, u32>,
+    checks: BTreeMap<u64, u32>,
 }
 
 impl Silent {
     /// Updates the counts, and returns the voters that apparently cannot call.
-    fn look(&mut self, term: Term, following: &[u64], called: &BTreeSet<u64>) -> Vec<u64> {
+    fn check(&mut self, term: Term, following: &[u64], called: &BTreeSet<u64>) -> Vec<u64> {
         if self.term.replace(term) != Some(term) {
-            self.looks.clear();
+            self.checks.clear();
         }
-        self.looks.retain(|voter, _| !called.contains(voter));
+        self.checks.retain(|voter, _| !called.contains(voter));
         for voter in following.iter().filter(|voter| !called.contains(*voter)) {
-            *self.looks.entry(*voter).or_default() += 1;
+            *self.checks.entry(*voter).or_default() += 1;
         }
-        self.looks
+        self.checks
             .iter()
-            .filter(|(_, looks)| **looks >= LOOKS)
+            .filter(|(_, checks)| **checks >= CHECKS)
             .map(|(voter, _)| *voter)
             .collect()
     }
@@ -138,36 +134,36 @@ mod tests {
     const TERM: Term = Term::new(7);
 
     /// The result of the last of `count` checks at which 2 and 3 follow and `called` have called.
-    fn looks(silent: &mut Silent, count: u32, called: &[u64]) -> Vec<u64> {
+    fn checks(silent: &mut Silent, count: u32, called: &[u64]) -> Vec<u64> {
         let called = called.iter().copied().collect();
-        (0..count).fold(Vec::new(), |_, _| silent.look(TERM, &[2, 3], &called))
+        (0..count).fold(Vec::new(), |_, _| silent.check(TERM, &[2, 3], &called))
     }
 
     #[test]
     fn a_follower_that_does_not_call_for_long_counts_as_unable_to() {
         let mut silent = Silent::default();
-        assert!(looks(&mut silent, LOOKS - 1, &[]).is_empty());
-        assert_eq!(looks(&mut silent, 1, &[]), [2, 3]);
-        assert_eq!(looks(&mut silent, 1, &[3]), [2], "one call is enough");
-        assert_eq!(looks(&mut silent, LOOKS - 1, &[]), [2]);
-        assert_eq!(looks(&mut silent, 1, &[]), [2, 3]);
+        assert!(checks(&mut silent, CHECKS - 1, &[]).is_empty());
+        assert_eq!(checks(&mut silent, 1, &[]), [2, 3]);
+        assert_eq!(checks(&mut silent, 1, &[3]), [2], "one call is enough");
+        assert_eq!(checks(&mut silent, CHECKS - 1, &[]), [2]);
+        assert_eq!(checks(&mut silent, 1, &[]), [2, 3]);
     }
 
     #[test]
     fn a_member_that_does_not_follow_need_not_call() {
         let mut silent = Silent::default();
-        looks(&mut silent, LOOKS - 1, &[]);
-        assert_eq!(silent.look(TERM, &[2], &BTreeSet::new()), [2]);
-        assert_eq!(looks(&mut silent, 1, &[]), [2, 3]);
+        checks(&mut silent, CHECKS - 1, &[]);
+        assert_eq!(silent.check(TERM, &[2], &BTreeSet::new()), [2]);
+        assert_eq!(checks(&mut silent, 1, &[]), [2, 3]);
     }
 
     #[test]
     fn a_later_term_has_a_count_of_its_own() {
         let mut silent = Silent::default();
-        looks(&mut silent, LOOKS, &[]);
+        checks(&mut silent, CHECKS, &[]);
         assert!(
             silent
-                .look(Term::new(9), &[2, 3], &BTreeSet::new())
+                .check(Term::new(9), &[2, 3], &BTreeSet::new())
                 .is_empty()
         );
     }

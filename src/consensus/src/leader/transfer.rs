@@ -2,22 +2,20 @@
 //!
 //! openraft's transfer is a one-way announcement. If the target cannot take over, the cluster has
 //! no leader until the next election. So before the announcement the target must have the whole
-//! log, have answered recently, and answer now. For openraft the former leader stays a leader,
-//! without heartbeats and elections, until it learns of another one.
+//! log, have answered recently, and answer now. If the former leader hears of no successor, it
+//! asks for pre-votes, and learns the new term from the responses.
 
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use model::{MemberId, Term};
+use model::MemberId;
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::VoteRequest;
 use thiserror::Error;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::Leadership;
 use crate::handle::Handle;
-use crate::types::Vote;
 
 /// Maximum age of the target's last answer.
 const IN_TOUCH: Duration = Duration::from_millis(1_000);
@@ -74,39 +72,12 @@ impl Handle {
         }
     }
 
-    /// Hands over to `target` and follows it without a message from it: for a leader in `term` that
-    /// the others cannot call. It takes until the deadline, because the target may need the end of
-    /// the log from here. If the target has not taken over by then, this member becomes a candidate
-    /// like any other.
-    ///
-    /// # Errors
-    ///
-    /// [`TransferError`]; this member then still leads, unless it is stopping.
-    pub(crate) async fn hand_over_unreachable(
+    /// Announces `target` as the next leader, once it is ready.
+    pub(crate) async fn announce(
         &self,
-        term: Term,
         target: MemberId,
         deadline: Instant,
     ) -> Result<(), TransferError> {
-        self.announce(target, deadline).await?;
-        sleep_until(deadline).await;
-        // Simulates the target's request for a vote. This member refuses it if it has another
-        // leader by now.
-        let vote = Vote::new(term.get() + 1, target.get());
-        let request = VoteRequest {
-            vote,
-            last_log_id: self.last_log(),
-            leadership_transfer: true,
-        };
-        self.raft
-            .vote(request)
-            .await
-            .map(drop)
-            .map_err(|_stopped| TransferError::NotLeader)
-    }
-
-    /// Announces `target` as the next leader, once it is ready.
-    async fn announce(&self, target: MemberId, deadline: Instant) -> Result<(), TransferError> {
         let mut progress = self.raft.data_metrics();
         while !self.is_ready(target.get()) {
             match timeout_at(deadline, progress.changed()).await {
@@ -115,7 +86,7 @@ impl Handle {
                 Err(_elapsed) => return Err(TransferError::Timeout),
             }
         }
-        if !self.answers(target, deadline).await {
+        if !self.responses(target, deadline).await {
             return Err(TransferError::Timeout);
         }
         let announced = self.raft.trigger().transfer_leader(target.get()).await;
@@ -123,12 +94,12 @@ impl Handle {
     }
 
     /// Whether a member answers soon, and before the deadline.
-    pub(crate) async fn answers(&self, member: MemberId, deadline: Instant) -> bool {
-        let patience = deadline
+    pub(crate) async fn responses(&self, member: MemberId, deadline: Instant) -> bool {
+        let timeout = deadline
             .saturating_duration_since(Instant::now())
             .min(IN_TOUCH);
         match self.peers.to(member.get()) {
-            Some(peer) => peer.probe(patience).await.is_ok(),
+            Some(peer) => peer.probe(timeout).await.is_ok(),
             None => false,
         }
     }
@@ -172,9 +143,9 @@ impl Handle {
     pub(crate) fn progress(&self, member: u64) -> Option<u64> {
         let data = self.raft.data_metrics();
         let data = data.borrow_watched();
-        let heard = data.heartbeat.as_ref()?.get(&member)?.as_ref()?;
+        let last_contact = data.heartbeat.as_ref()?.get(&member)?.as_ref()?;
         let matched = data.replication.as_ref()?.get(&member)?.as_ref()?;
-        (heard.elapsed() < IN_TOUCH).then_some(matched.index)
+        (last_contact.elapsed() < IN_TOUCH).then_some(matched.index)
     }
 
     fn is_ready(&self, member: u64) -> bool {

@@ -97,9 +97,9 @@ impl LogReader {
     }
 
     fn fail(&self, error: Error) -> io::Error {
-        let told = io::Error::other(error.to_string());
+        let reported = io::Error::other(error.to_string());
         self.shared.fault.report(error);
-        told
+        reported
     }
 }
 
@@ -117,8 +117,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
         let entries = self.read_chunk(start..end).await?;
-        // Purged since openraft chose the range, so the rest would leave a gap in the peer's log.
-        // An empty answer is sent as a heartbeat, and the peer gets a snapshot next.
+        // openraft delays a purge until its reads have ended, but checks for a gap only in debug
+        // builds. It sends an empty result as a heartbeat.
         let is_whole = entries
             .first()
             .is_none_or(|first| first.log_id.index == start);

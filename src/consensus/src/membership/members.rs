@@ -10,18 +10,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use model::{Level, MemberId, Term};
-use openraft::ChangeMembers;
+use model::{ClusterVersion, MemberId, Term};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::entry::RaftPayload;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::impls::ChangeMembers;
 use openraft::raft::Precondition;
 use proto::quoratepb as pb;
 use proto::quoratepb::members_refusal::Reason;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::handle::Handle;
-use crate::membership::join_requests::Applicant;
+use crate::membership::join_requests::JoiningMember;
 use crate::membership::reconfiguration::{Health, Step, plan, plan_promotion};
 use crate::membership::roster::{Member, members_of};
 use crate::peers::frames::{self, Malformed};
@@ -252,7 +252,7 @@ impl Handle {
                     .collect()),
                 Some(Outcome::Refused(refusal)) => Err(read_refusal(refusal.reason())),
                 Some(Outcome::NotLeader(_)) => Err(MembersError::NoLeader),
-                Some(Outcome::NotAdmitted(_) | Outcome::Place(_)) | None => {
+                Some(Outcome::NotAdmitted(_) | Outcome::AssignedId(_)) | None => {
                     Err(MembersError::Unknown)
                 }
             },
@@ -264,7 +264,7 @@ impl Handle {
     /// The members that have answered this one recently, itself included; none unless it leads,
     /// because only a leader gets answers from all.
     #[must_use]
-    pub fn answering(&self) -> Option<BTreeSet<MemberId>> {
+    pub fn reachable(&self) -> Option<BTreeSet<MemberId>> {
         let leads = self.status().leader == Some(self.config.member);
         leads.then(|| {
             self.health()
@@ -318,6 +318,9 @@ fn overtaken(error: &ClientWriteError<TypeConfig>) -> Overtaken {
             ChangeMembershipError::EmptyMembership(_)
             | ChangeMembershipError::LearnerNotFound(_)
             | ChangeMembershipError::UnsupportedMembershipTransition(_)
+            | ChangeMembershipError::UnprovenReadWriteIntersection(_)
+            | ChangeMembershipError::WriteVoterWithoutReceiveLogs(_)
+            | ChangeMembershipError::UserDefined(_)
             | ChangeMembershipError::NodeMetadataChanged(_) => {
                 tracing::error!(%error, "a planned change of the membership was refused");
                 Overtaken::Retry
@@ -351,13 +354,13 @@ fn encode(change: &MemberChange) -> pb::change_members_request::Change {
             id,
             name,
             client_urls,
-            newest_level,
+            max_cluster_version,
         } => Change::Describe(with(
             id,
             MemberInfo {
                 name: name.clone(),
                 client_urls: client_urls.clone(),
-                newest_level: *newest_level,
+                max_cluster_version: *max_cluster_version,
                 ..MemberInfo::default()
             },
         )),
@@ -369,7 +372,7 @@ pub(crate) enum MemberRequest {
     /// A change of the membership.
     Change(MemberChange),
     /// An admission.
-    Admission(Applicant),
+    Admission(JoiningMember),
 }
 
 /// The request of another member.
@@ -390,11 +393,11 @@ pub(crate) fn decode(
             id: MemberId::new(member.id),
             name: member.name,
             client_urls: member.client_urls,
-            newest_level: Level::new(member.newest_level),
+            max_cluster_version: ClusterVersion::new(member.max_cluster_version),
         },
         Change::Join(pb::JoinRequest { member, token }) => {
             let member = frames::read_member(frames::due(member, "a member that joins")?);
-            return Ok(MemberRequest::Admission(Applicant { member, token }));
+            return Ok(MemberRequest::Admission(JoiningMember { member, token }));
         }
     }))
 }
@@ -412,7 +415,7 @@ const REFUSALS: [(MembersError, Reason); 9] = [
     (MembersError::Unknown, Reason::Unknown),
 ];
 
-/// The answer to another member; none when this one does not lead.
+/// The response to another member; none when this one does not lead.
 pub(crate) fn refusal(error: MembersError) -> Option<pb::MembersRefusal> {
     let (_, reason) = REFUSALS.iter().find(|(known, _)| *known == error)?;
     Some(pb::MembersRefusal {

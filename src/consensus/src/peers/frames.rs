@@ -1,10 +1,10 @@
 //! Conversion between openraft's messages and the frames of `peer.proto`. A frame with missing or
 //! invalid fields is [`Malformed`] and refused as a whole.
 
-use model::{ClusterId, Level, MemberId, Succession};
+use model::{ClusterId, ClusterVersion, MemberId, Succession};
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use proto::quoratepb as pb;
 use state::StreamPosition;
@@ -169,14 +169,14 @@ pub(crate) fn read_append(
     })
 }
 
-pub(crate) fn appended(result: StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
+pub(crate) fn appended(result: AppendResult<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Outcome;
     let outcome = match result {
         Ok(last) => Outcome::Appended(pb::Appended {
             last_log_id: last.map(log_id),
         }),
-        Err(StreamAppendError::Conflict(at)) => Outcome::Conflict(log_id(at)),
-        Err(StreamAppendError::HigherVote(higher)) => Outcome::HigherVote(vote(&higher)),
+        Err(AppendError::Conflict { log_id: at, .. }) => Outcome::Conflict(log_id(at)),
+        Err(AppendError::HigherVote(higher)) => Outcome::HigherVote(vote(&higher)),
     };
     pb::AppendResponse {
         outcome: Some(outcome),
@@ -185,12 +185,16 @@ pub(crate) fn appended(result: StreamAppendResult<TypeConfig>) -> pb::AppendResp
 
 pub(crate) fn read_appended(
     response: pb::AppendResponse,
-) -> Result<StreamAppendResult<TypeConfig>, Malformed> {
+) -> Result<AppendResult<TypeConfig>, Malformed> {
     use pb::append_response::Outcome;
     Ok(match due(response.outcome, "an append without outcome")? {
         Outcome::Appended(appended) => Ok(appended.last_log_id.map(read_log_id)),
-        Outcome::Conflict(at) => Err(StreamAppendError::Conflict(read_log_id(at))),
-        Outcome::HigherVote(higher) => Err(StreamAppendError::HigherVote(read_vote(Some(higher))?)),
+        // Without a hint, the leader finds the matching entry by binary search.
+        Outcome::Conflict(at) => Err(AppendError::Conflict {
+            log_id: read_log_id(at),
+            hint: None,
+        }),
+        Outcome::HigherVote(higher) => Err(AppendError::HigherVote(read_vote(Some(higher))?)),
     })
 }
 
@@ -199,7 +203,7 @@ pub(crate) fn vote_request(header: Header, request: &VoteRequest<TypeConfig>) ->
         header: Some(header),
         vote: Some(vote(&request.vote)),
         last_log_id: request.last_log_id.map(log_id),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer_from: request.leadership_transfer_from.as_ref().map(vote),
     }
 }
 
@@ -210,7 +214,10 @@ pub(crate) fn read_vote_request(
         read_vote(request.vote)?,
         request.last_log_id.map(read_log_id),
     );
-    read.leadership_transfer = request.leadership_transfer;
+    read.leadership_transfer_from = request
+        .leadership_transfer_from
+        .map(|leader| read_vote(Some(leader)))
+        .transpose()?;
     Ok(read)
 }
 
@@ -305,7 +312,7 @@ pub(crate) fn member(member: &Member) -> pb::Member {
             VotingRole::Voter => pb::VotingRole::Voter,
         }
         .into(),
-        newest_level: member.info.newest_level.get(),
+        max_cluster_version: member.info.max_cluster_version.get(),
     }
 }
 
@@ -322,7 +329,7 @@ pub(crate) fn read_member(member: pb::Member) -> Member {
             peer_urls: member.peer_urls,
             client_urls: member.client_urls,
             voting_role,
-            newest_level: Level::new(member.newest_level),
+            max_cluster_version: ClusterVersion::new(member.max_cluster_version),
         },
         votes: member.votes,
     }

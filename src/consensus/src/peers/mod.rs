@@ -5,6 +5,7 @@ pub(crate) mod frames;
 pub(crate) mod key_hashes;
 pub(crate) mod metrics;
 pub(crate) mod network;
+mod read_ahead;
 pub(crate) mod reports;
 pub(crate) mod service;
 
@@ -115,13 +116,13 @@ impl Peers {
             cluster_id: self.shared.identity.cluster.get(),
             from: self.shared.identity.member.get(),
             to,
-            version: self.shared.roster.level().get(),
+            version: self.shared.roster.cluster_version().get(),
         }
     }
 
     /// Asks a member about reads; `ReadIndexRequest` explains the vote. None if the member does not
     /// answer.
-    pub(crate) async fn ask_for_reads(
+    pub(crate) async fn request_reads(
         &self,
         member: u64,
         vote: Option<Vote>,
@@ -131,10 +132,10 @@ impl Peers {
             header: Some(self.header(member)),
             vote: vote.as_ref().map(frames::vote),
         };
-        let answer = tokio::time::timeout(timeout, self.to(member)?.read_index(request, timeout))
+        let reply = tokio::time::timeout(timeout, self.to(member)?.read_index(request, timeout))
             .await
             .ok()?;
-        self.log_refusal(member, answer).ok()?.outcome
+        self.log_refusal(member, reply).ok()?.outcome
     }
 
     /// A new number for a snapshot to send. Together with the term it identifies the snapshot.

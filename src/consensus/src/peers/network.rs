@@ -3,6 +3,8 @@
 //!
 //! Replication, heartbeats and snapshots use separate connections to each member, so that they do
 //! not delay each other. The transport decides about the connections.
+//!
+//! openraft never cancels a call, so each call must have a timeout in the transport.
 
 use std::future::Future;
 use std::io;
@@ -19,8 +21,8 @@ use openraft::network::{
     Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential,
 };
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use proto::quoratepb as pb;
 use transport::{CallError, Peer};
@@ -28,12 +30,13 @@ use transport::{CallError, Peer};
 use crate::leader::known_commit::KnownCommit;
 use crate::peers::Peers;
 use crate::peers::frames::{self, Malformed};
+use crate::peers::read_ahead::read_ahead;
 use crate::snapshot::SnapshotData;
 use crate::snapshot::send::SnapshotSender;
 use crate::types::{MemberInfo, TypeConfig};
 
 /// Pause after a failure to reach a member.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Opens links to members.
 #[derive(Clone)]
@@ -69,8 +72,7 @@ pub(crate) struct Link {
     is_silent: bool,
 }
 
-type AppendResults<'s> =
-    BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+type AppendResults<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 impl Network {
     fn link(&self, target: u64, info: &MemberInfo, kind: LinkKind) -> Link {
@@ -98,7 +100,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 impl Link {
-    /// The member's present connection. openraft opens no new link when a member's address changes.
+    /// The connection to the member's committed address. openraft uses a new address as soon as it
+    /// is in the log, but the commit may need the member, which still listens at the old one.
     fn peer(&self) -> Arc<dyn Peer> {
         self.network
             .peers
@@ -111,25 +114,17 @@ impl Link {
         self.network.peers.log_refusal(self.target, outcome)
     }
 
-    /// Opens the replication stream. openraft pauses after a failure by delaying requests, so a
-    /// stream that cannot be opened would be retried endlessly without a pause. The pause is made
-    /// here.
+    /// Opens the replication stream.
     async fn replicate<S>(self, input: S) -> Result<AppendResults<'static>, RPCError<TypeConfig>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         let mut header = Some(self.network.peers.header(self.target));
-        let requests = input
+        let requests = read_ahead(input)
             .map(move |request| frames::append(header.take(), request))
             .boxed();
         let opened = self.peer().append(requests, self.network.idle).await;
-        let responses = match self.log_refusal(opened) {
-            Ok(responses) => responses,
-            Err(error) => {
-                tokio::time::sleep(RETRY_PAUSE).await;
-                return Err(rpc_error(error));
-            }
-        };
+        let responses = self.log_refusal(opened).map_err(rpc_error)?;
         let results = responses.map(move |response| {
             let response = self.log_refusal(response).map_err(rpc_error)?;
             let result = frames::read_appended(response).map_err(unreadable)?;
@@ -154,14 +149,14 @@ impl Link {
     }
 
     /// Logs that a member stopped answering, and that it answers again.
-    fn note(&mut self, error: Option<&CallError>) {
+    fn record(&mut self, error: Option<&CallError>) {
         let was_silent = std::mem::replace(&mut self.is_silent, error.is_some());
         let member = format_args!("{:x}", self.target).to_string();
         match error {
             Some(error) if !was_silent => {
-                tracing::warn!(member, %error, "a member does not answer heartbeats")
+                tracing::warn!(member, %error, "a member does not respond to heartbeats")
             }
-            None if was_silent => tracing::info!(member, "a member answers heartbeats again"),
+            None if was_silent => tracing::info!(member, "a member responds to heartbeats again"),
             Some(_) | None => {}
         }
     }
@@ -187,8 +182,8 @@ impl Link {
 
 /// Ends the stream with its first result that is not an acknowledgement, as openraft expects.
 fn end_after_refusal(
-    results: impl Stream<Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send,
-) -> impl Stream<Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send {
+    results: impl Stream<Item = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send,
+) -> impl Stream<Item = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send {
     results.scan(false, |is_over, result| {
         let item = (!*is_over).then_some(result);
         *is_over = !matches!(item, Some(Ok(Ok(_))));
@@ -203,24 +198,16 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         if self.network.heartbeat_pause.load(Ordering::Relaxed) {
             return Err(rpc_error(CallError::Unreachable(
-                "no quorum answers: others may elect a leader".to_owned(),
+                "no quorum responds: others may elect a leader".to_owned(),
             )));
         }
         let request = frames::append(Some(self.network.peers.header(self.target)), rpc);
-        let answer = self.peer().heartbeat(request, option.soft_ttl()).await;
-        self.note(answer.as_ref().err());
-        let result = frames::read_appended(self.log_refusal(answer).map_err(rpc_error)?)
-            .map_err(unreadable)?;
-        Ok(match result {
-            Ok(last) => AppendEntriesResponse::PartialSuccess(last),
-            Err(openraft::raft::StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(openraft::raft::StreamAppendError::HigherVote(vote)) => {
-                AppendEntriesResponse::HigherVote(vote)
-            }
-        })
+        let reply = self.peer().heartbeat(request, option.soft_ttl()).await;
+        self.record(reply.as_ref().err());
+        frames::read_appended(self.log_refusal(reply).map_err(rpc_error)?).map_err(unreadable)
     }
 
     fn stream_append<'s, S>(
@@ -251,8 +238,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = self.candidacy(&rpc)?;
-        let answer = self.peer().vote(request, option.soft_ttl()).await;
-        frames::read_vote_response(self.log_refusal(answer).map_err(rpc_error)?).map_err(unreadable)
+        let reply = self.peer().vote(request, option.soft_ttl()).await;
+        frames::read_vote_response(self.log_refusal(reply).map_err(rpc_error)?).map_err(unreadable)
     }
 
     /// Overridden because openraft's default *grants* the vote: a member that reaches no other
@@ -263,13 +250,13 @@ impl RaftNetworkV2<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = self.candidacy(&rpc)?;
-        let answer = self.peer().pre_vote(request, option.soft_ttl()).await;
-        frames::read_vote_response(self.log_refusal(answer).map_err(rpc_error)?).map_err(unreadable)
+        let reply = self.peer().pre_vote(request, option.soft_ttl()).await;
+        frames::read_vote_response(self.log_refusal(reply).map_err(rpc_error)?).map_err(unreadable)
     }
 
     /// The interval at which a connection is retried.
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff::new(std::iter::repeat(RETRY_PAUSE)))
+        Some(Backoff::new(std::iter::repeat(RETRY_BACKOFF)))
     }
 
     async fn full_snapshot(
@@ -282,12 +269,12 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let delivery = SnapshotSender::new(self.network.peers.header(self.target), snapshot);
         let delivery = delivery.of_leader(&vote, self.network.peers.count_snapshot());
         let peer = self.peer();
-        let answer = tokio::select! {
+        let reply = tokio::select! {
             biased;
             closed = cancel => return Err(closed.into()),
-            answer = delivery.send(&self.network.peers, &*peer) => answer,
+            reply = delivery.send(&self.network.peers, &*peer) => reply,
         };
-        let response = answer.map_err(rpc_error)?;
+        let response = reply.map_err(rpc_error)?;
         self.network.peers.log_retention().arrived(self.target);
         let vote = frames::read_vote(response.vote).map_err(unreadable)?;
         Ok(SnapshotResponse::new(vote))
@@ -299,8 +286,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let frame = frames::transfer(self.network.peers.header(self.target), &request);
-        let answer = self.peer().transfer_leader(frame, option.soft_ttl()).await;
-        let response = self.log_refusal(answer).map_err(rpc_error)?;
+        let reply = self.peer().transfer_leader(frame, option.soft_ttl()).await;
+        let response = self.log_refusal(reply).map_err(rpc_error)?;
         frames::read_transferred(&request, response).map_err(unreadable)
     }
 }

@@ -8,24 +8,26 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, future, stream};
-use model::{ClusterId, LeaseId, Level, LogIndex, Revision};
-use openraft::raft::{AppendEntriesResponse, StreamAppendError, VoteRequest};
+use model::{ClusterId, ClusterVersion, LeaseId, LogIndex, Revision};
+use openraft::raft::{AppendError, VoteRequest};
 use parking_lot::Mutex;
 use proto::quoratepb as pb;
 use proto::quoratepb::refusal::Reason;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
-use transport::{Answer, CallError, Header, Local, Peer, PeerCall, PeerReply, Requests, Responses};
+use transport::{
+    CallError, Header, Local, Peer, PeerCall, PeerReply, Requests, ResponseFuture, Responses,
+};
 
 use crate::apply::machine;
 use crate::error::MembersError;
 use crate::fault::FaultReport;
 use crate::handle::Handle;
 use crate::leader::confirm_leader::vote_of;
-use crate::leader::keepalives::ASK_AGAIN;
+use crate::leader::keepalives::RETRY_BACKOFF;
 use crate::leader::known_commit::KnownCommit;
-use crate::leader::lease_authority::{LeaseAuthority, NotLeading};
-use crate::membership::join_requests::{Applicant, NotAdmitted};
+use crate::leader::lease_source::{LeaseSource, NotLeading};
+use crate::membership::join_requests::{JoiningMember, NotAdmitted};
 use crate::membership::members::{self, MemberRequest};
 use crate::membership::roster::members_of;
 use crate::peers::frames::{self, Malformed};
@@ -36,8 +38,8 @@ use crate::snapshot::send::SnapshotSender;
 use crate::types::{TypeConfig, model_log_id};
 use crate::{Error, Leadership, MemberChange};
 
-/// The answer of the lease keeper.
-type LeaseAnswer<T> = BoxFuture<'static, Result<T, NotLeading>>;
+/// The response of the lease keeper.
+type LeaseResponse<T> = BoxFuture<'static, Result<T, NotLeading>>;
 
 /// The service.
 #[derive(Clone)]
@@ -59,11 +61,11 @@ impl Service {
             member_id: config.member.get(),
         };
         if let Err(refusal) = transport::check(header.as_ref(), local) {
-            self.note_former(header);
+            self.record_former(header);
             return Err(CallError::Refused(refusal));
         }
         let header = frames::due(header, "no header")?;
-        self.check_level(&header)?;
+        self.check_cluster_version(&header)?;
         if self.handle.applied.roster.has(header.from) {
             self.handle.recent_callers.lock().insert(header.from);
         }
@@ -72,7 +74,7 @@ impl Service {
 
     /// Reports a refused call from a cluster that this one has succeeded, because that cluster may
     /// still run.
-    fn note_former(&self, header: Option<Header>) {
+    fn record_former(&self, header: Option<Header>) {
         for succession in self.handle.applied.reader.successions().unwrap_or_default() {
             if header.is_some_and(|header| header.cluster_id == succession.cluster.get()) {
                 // A full channel already has such a report.
@@ -83,12 +85,12 @@ impl Service {
 
     /// Refuses a sender at a level that this build does not support. If the level is newer, the
     /// cluster has moved on without this member, which then stops.
-    fn check_level(&self, header: &Header) -> Result<(), CallError> {
-        let level = Level::new(header.version);
-        let Err(unsupported) = level.check_cluster() else {
+    fn check_cluster_version(&self, header: &Header) -> Result<(), CallError> {
+        let cluster_version = ClusterVersion::new(header.version);
+        let Err(unsupported) = cluster_version.check_cluster() else {
             return Ok(());
         };
-        if level > Level::NEWEST {
+        if cluster_version > ClusterVersion::NEWEST {
             self.fault.report(unsupported.into());
         }
         let receiver = Some(self.handle.peers.header(header.from));
@@ -122,21 +124,24 @@ impl Service {
         }
     }
 
-    /// The answer of this member's lease keeper, if the member leads.
-    async fn ask_authority<T>(
+    /// The response of this member's lease keeper, if the member leads.
+    async fn query_lease_source<T>(
         &self,
-        patience: Duration,
-        ask: impl Fn(&dyn LeaseAuthority) -> LeaseAnswer<T>,
+        time_limit: Duration,
+        request: impl Fn(&dyn LeaseSource) -> LeaseResponse<T>,
     ) -> Result<T, NotLeading> {
-        let authority = self
+        let source = self
             .handle
-            .lease_authority
+            .lease_source
             .get()
             .filter(|_| !self.follows())
             .ok_or(NotLeading)?;
-        timeout(patience, self.handle.ask_as_leader(|| ask(&**authority)))
-            .await
-            .unwrap_or(Err(NotLeading))
+        timeout(
+            time_limit,
+            self.handle.query_as_leader(|| request(&**source)),
+        )
+        .await
+        .unwrap_or(Err(NotLeading))
     }
 
     fn follows(&self) -> bool {
@@ -147,7 +152,7 @@ impl Service {
     }
 
     /// Answers a call of the member `from`, whose header was checked.
-    async fn answer(
+    async fn respond(
         self,
         from: u64,
         call: PeerCall,
@@ -171,13 +176,13 @@ impl Service {
             PeerCall::RenewLeases(request) => {
                 PeerReply::RenewLeases(self.renew_leases(request, timeout).await)
             }
-            PeerCall::LeaseLife(request) => {
-                PeerReply::LeaseLife(self.lease_life(request, timeout).await)
+            PeerCall::LeaseLifetime(request) => {
+                PeerReply::LeaseLifetime(self.lease_lifetime(request, timeout).await)
             }
             PeerCall::ChangeMembers(request) => {
                 PeerReply::ChangeMembers(match read_change(request)? {
                     MemberRequest::Change(change) => self.change_members_now(change, timeout).await,
-                    MemberRequest::Admission(applicant) => self.admit_now(applicant, timeout).await,
+                    MemberRequest::Admission(joining) => self.admit_now(joining, timeout).await,
                 })
             }
             PeerCall::HashKeys(request) => {
@@ -187,7 +192,7 @@ impl Service {
                 PeerReply::Report(self.handle.own_report(request.with_traffic))
             }
             PeerCall::SnapshotProgress(request) => {
-                PeerReply::SnapshotProgress(self.say_progress(request).await?)
+                PeerReply::SnapshotProgress(self.report_progress(request).await?)
             }
         })
     }
@@ -277,19 +282,19 @@ impl Service {
             .into_iter()
             .map(|id| (LeaseId::new(id), checked_at.next()))
             .collect();
-        let renew = |authority: &dyn LeaseAuthority| {
+        let renew = |source: &dyn LeaseSource| {
             // The sender has not applied `auth enable` yet. It asks again, and refuses its client
             // after it has caught up.
             if !request.is_checked && self.handle.applied.reader.is_auth_enabled() {
                 return future::ready(Err(NotLeading)).boxed();
             }
-            authority.renew(Vec::clone(&leases)).map(Ok).boxed()
+            source.renew(Vec::clone(&leases)).map(Ok).boxed()
         };
-        let outcome = match self.ask_authority(timeout, renew).await {
+        let outcome = match self.query_lease_source(timeout, renew).await {
             Ok(ttls) => {
                 let ttls = ttls
                     .into_iter()
-                    .map(|ttl| ttl.map_or(ASK_AGAIN, Option::unwrap_or_default))
+                    .map(|ttl| ttl.map_or(RETRY_BACKOFF, Option::unwrap_or_default))
                     .collect();
                 Outcome::Renewed(pb::RenewedLeases { ttls })
             }
@@ -300,27 +305,28 @@ impl Service {
         }
     }
 
-    async fn lease_life(
+    async fn lease_lifetime(
         self,
-        request: pb::LeaseLifeRequest,
+        request: pb::LeaseLifetimeRequest,
         timeout: Duration,
-    ) -> pb::LeaseLifeResponse {
-        use pb::lease_life_response::Outcome;
+    ) -> pb::LeaseLifetimeResponse {
+        use pb::lease_lifetime_response::Outcome;
         let ids: Vec<LeaseId> = request.ids.into_iter().map(LeaseId::new).collect();
         let checked_at = request.checked_at.map(LogIndex::new);
         let outcome = match self
-            .ask_authority(timeout, |authority| {
-                authority.lives(ids.clone(), checked_at)
-            })
+            .query_lease_source(timeout, |source| source.lifetimes(ids.clone(), checked_at))
             .await
         {
-            Ok(lives) => {
-                let lives = lives.into_iter().map(Option::unwrap_or_default).collect();
-                Outcome::Lives(pb::LeaseLives { lives })
+            Ok(lifetimes) => {
+                let lifetimes = lifetimes
+                    .into_iter()
+                    .map(Option::unwrap_or_default)
+                    .collect();
+                Outcome::Lifetimes(pb::LeaseLifetimes { lifetimes })
             }
             Err(NotLeading) => Outcome::NotLeader(self.not_leader()),
         };
-        pb::LeaseLifeResponse {
+        pb::LeaseLifetimeResponse {
             outcome: Some(outcome),
         }
     }
@@ -355,7 +361,7 @@ impl Service {
     }
 
     /// The whole applied state, for a member that has lost its own.
-    async fn give_state(
+    async fn serve_state(
         self,
         request: pb::FetchRequest,
     ) -> Result<Responses<pb::SnapshotChunk>, CallError> {
@@ -391,7 +397,7 @@ impl Service {
         // A malformed request ends the stream of requests, and then that of responses with the
         // reason.
         let unreadable = Arc::new(Mutex::new(None));
-        let noted = unreadable.clone();
+        let recorded = unreadable.clone();
         let known_commit = self.known_commit.clone();
         let requests = stream::iter([first])
             .chain(requests)
@@ -399,11 +405,11 @@ impl Service {
             .inspect(move |request| {
                 request
                     .iter()
-                    .for_each(|request| known_commit.told(request))
+                    .for_each(|request| known_commit.observe(request))
             })
             .map(move |request| {
                 request
-                    .map_err(|malformed| *noted.lock() = Some(CallError::from(malformed)))
+                    .map_err(|malformed| *recorded.lock() = Some(CallError::from(malformed)))
                     .ok()
             });
         let requests = requests
@@ -414,7 +420,7 @@ impl Service {
         let responses = results.map(move |result| {
             let result = result.map_err(|_stopped| CallError::NotServing)?;
             if result.is_ok() {
-                last_heartbeat.note();
+                last_heartbeat.record();
             }
             Ok(frames::appended(result))
         });
@@ -429,34 +435,21 @@ impl Service {
         request: pb::AppendRequest,
     ) -> Result<pb::AppendResponse, CallError> {
         let request = frames::read_append(request)?;
-        self.known_commit.told(&request);
-        let previous = request.prev_log_id;
-        let last = request
-            .entries
-            .last()
-            .map(|entry| entry.log_id)
-            .or(previous);
-        let response = self
+        self.known_commit.observe(&request);
+        let result = self
             .handle
             .raft
             .append_entries(request)
             .await
             .map_err(|_stopped| CallError::NotServing)?;
-        let result = match response {
-            AppendEntriesResponse::Success => Ok(last),
-            AppendEntriesResponse::PartialSuccess(matching) => Ok(matching),
-            // A heartbeat contains the log position that this member has acknowledged to that very
-            // leader.
-            AppendEntriesResponse::Conflict => {
-                let acknowledged = frames::due(previous, "a conflict before the first entry")?;
-                self.fault
-                    .report(Error::LostLog(model_log_id(acknowledged)));
-                return Err(CallError::NotServing);
-            }
-            AppendEntriesResponse::HigherVote(higher) => Err(StreamAppendError::HigherVote(higher)),
-        };
+        // A heartbeat contains the log position that this member has acknowledged to that very
+        // leader.
+        if let Err(AppendError::Conflict { log_id, .. }) = result {
+            self.fault.report(Error::LostLog(model_log_id(log_id)));
+            return Err(CallError::NotServing);
+        }
         if result.is_ok() {
-            self.handle.leader_lease.last_heartbeat.note();
+            self.handle.leader_lease.last_heartbeat.record();
         }
         Ok(frames::appended(result))
     }
@@ -525,17 +518,21 @@ impl Service {
         }
     }
 
-    async fn admit_now(self, applicant: Applicant, timeout: Duration) -> pb::ChangeMembersResponse {
+    async fn admit_now(
+        self,
+        joining: JoiningMember,
+        timeout: Duration,
+    ) -> pb::ChangeMembersResponse {
         use pb::change_members_response::Outcome;
         let outcome = match self
             .handle
-            .admit_member(applicant, Instant::now() + timeout)
+            .admit_member(joining, Instant::now() + timeout)
             .await
         {
             Ok(members) => Outcome::Members(pb::Members {
                 members: members.iter().map(frames::member).collect(),
             }),
-            Err(NotAdmitted::Place(id)) => Outcome::Place(id.get()),
+            Err(NotAdmitted::AssignedId(id)) => Outcome::AssignedId(id.get()),
             Err(NotAdmitted::Refused(reason)) => Outcome::NotAdmitted(reason),
             // The applicant asks again in any case.
             Err(NotAdmitted::Members(_)) => Outcome::NotLeader(self.not_leader()),
@@ -555,20 +552,20 @@ impl Peer for Service {
         &self,
         requests: Requests<pb::AppendRequest>,
         _idle: Duration,
-    ) -> Answer<Responses<pb::AppendResponse>> {
+    ) -> ResponseFuture<Responses<pb::AppendResponse>> {
         self.clone().open_append(requests).boxed()
     }
 
-    fn call(&self, call: PeerCall, timeout: Duration) -> Answer<PeerReply> {
+    fn call(&self, call: PeerCall, timeout: Duration) -> ResponseFuture<PeerReply> {
         match self.check(call.header().copied()) {
-            Ok(header) => self.clone().answer(header.from, call, timeout).boxed(),
+            Ok(header) => self.clone().respond(header.from, call, timeout).boxed(),
             Err(refused) => future::ready(Err(refused)).boxed(),
         }
     }
 
     /// Returns the newest committed membership. Founders have theirs before they can commit it. A
     /// member that stops does not answer.
-    fn probe(&self, _timeout: Duration) -> Answer<pb::ProbeResponse> {
+    fn probe(&self, _timeout: Duration) -> ResponseFuture<pb::ProbeResponse> {
         if self.handle.is_stopping.load(Ordering::Relaxed) {
             return future::ready(Err(CallError::NotServing)).boxed();
         }
@@ -583,7 +580,7 @@ impl Peer for Service {
         let response = pb::ProbeResponse {
             cluster_id: self.handle.config.cluster.get(),
             member_id: self.handle.config.member.get(),
-            version: self.handle.applied.roster.level().get(),
+            version: self.handle.applied.roster.cluster_version().get(),
             members: members_of(known).iter().map(frames::member).collect(),
             leader_id: self.handle.status().leader.map_or(0, model::MemberId::get),
             membership_log_id: (*known.log_id()).map(frames::log_id),
@@ -597,7 +594,7 @@ impl Peer for Service {
         &self,
         chunks: Requests<pb::SnapshotChunk>,
         _idle: Duration,
-    ) -> Answer<pb::SnapshotResponse> {
+    ) -> ResponseFuture<pb::SnapshotResponse> {
         let service = self.clone();
         // In a task of its own: a broken connection drops the call, but the received part is to be
         // kept.
@@ -613,7 +610,7 @@ impl Peer for Service {
         &self,
         request: pb::FetchRequest,
         _idle: Duration,
-    ) -> Answer<Responses<pb::SnapshotChunk>> {
-        self.clone().give_state(request).boxed()
+    ) -> ResponseFuture<Responses<pb::SnapshotChunk>> {
+        self.clone().serve_state(request).boxed()
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::{
-    CALM_ELECTION_TIMEOUT, Cluster, ELECTION_TIMEOUT, id, in_virtual_time, until, url,
+    Cluster, ELECTION_TIMEOUT, LONG_ELECTION_TIMEOUT, id, in_virtual_time, until, url,
 };
 use super::{put, soon};
 use crate::{Leadership, ProposeError, ReadIndexError, TransferError};
@@ -41,7 +41,7 @@ async fn k24_a_member_without_all_acknowledged_entries_never_leads() {
         cluster.wires.cut(&url(behind));
         cluster.at(leader).put("k", &round.to_string()).await;
         cluster.wires.cut(&url(leader));
-        cluster.wires.mend(&url(behind));
+        cluster.wires.heal(&url(behind));
         let mut leads = cluster.at(leader).handle.leadership();
         timeout(
             Duration::from_secs(20),
@@ -56,7 +56,7 @@ async fn k24_a_member_without_all_acknowledged_entries_never_leads() {
             "{behind} lacks the last write"
         );
         assert_eq!(cluster.at(ahead).get("k"), Some(round.to_string()));
-        cluster.wires.mend(&url(leader));
+        cluster.wires.heal(&url(leader));
         cluster.caught_up(leader, ahead).await;
         cluster.caught_up(behind, ahead).await;
     }
@@ -67,7 +67,7 @@ async fn k24_a_member_without_all_acknowledged_entries_never_leads() {
 /// member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_first_leader_of_two_votes_for_the_next_and_is_elected_again() {
-    let cluster = Cluster::calm(&[1, 2]).await;
+    let cluster = Cluster::stable(&[1, 2]).await;
     let first = cluster.leader().await;
     for member in [1, 2] {
         cluster.announce(member).await;
@@ -94,19 +94,18 @@ async fn a_leader_that_is_cut_off_keeps_no_writes_from_the_next() {
     for n in 0..4 {
         let last = cluster.at(old).handle.status().last;
         let handle = cluster.at(writer).handle.clone();
-        tokio::spawn(async move { handle.propose(put(&format!("lost{n}"), "?"), soon()).await });
+        let late = Instant::now() + Duration::from_secs(3600);
+        tokio::spawn(async move { handle.propose(put(&format!("lost{n}"), "?"), late).await });
         until(|| cluster.at(old).handle.status().last > last).await;
     }
     cluster.wires.cut(&url(old));
     [writer, next]
         .iter()
         .for_each(|member| cluster.wires.feed(&url(*member)));
-    // The four calls to the old leader have twice that timeout.
-    timeout(Duration::from_secs(10), cluster.at(writer).put("k", "1"))
-        .await
-        .unwrap();
+    // This write would time out if it waited for the four calls to the old leader.
+    cluster.at(writer).put("k", "1").await;
     until(|| cluster.leader_among(&[writer, next]) == Some(next)).await;
-    cluster.wires.mend(&url(old));
+    cluster.wires.heal(&url(old));
     cluster.shutdown().await;
 }
 
@@ -114,7 +113,7 @@ async fn a_leader_that_is_cut_off_keeps_no_writes_from_the_next() {
 /// elected nevertheless, it hands over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k28_a_leader_that_cannot_apply_for_lack_of_space_hands_over() {
-    let mut cluster = Cluster::calm(&[1, 2, 3]).await;
+    let mut cluster = Cluster::stable(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let full = cluster.follower().await;
     cluster.stop(full).await;
@@ -131,9 +130,9 @@ async fn k28_a_leader_that_cannot_apply_for_lack_of_space_hands_over() {
         for n in 0..500 {
             cluster.at(leader).put(&format!("k{batch}-{n}"), "v").await;
         }
-        until(|| handle.lacks_room()).await;
+        until(|| handle.lacks_capacity()).await;
     }
-    assert!(!cluster.at(leader).handle.lacks_room());
+    assert!(!cluster.at(leader).handle.lacks_capacity());
 
     // The leader's announcement to the next one expires soon.
     let taken_over = async {
@@ -170,13 +169,13 @@ async fn k28_a_leader_that_cannot_apply_for_lack_of_space_hands_over() {
 
     storage.limit(u64::MAX);
     cluster.caught_up(full, leader).await;
-    until(|| !handle.lacks_room()).await;
+    until(|| !handle.lacks_capacity()).await;
     drop(handle);
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k21_a_leader_without_its_quorum_answers_nothing_and_stops_calling_itself_leader() {
+async fn k21_a_leader_without_its_quorum_serves_nothing_and_stops_calling_itself_leader() {
     let cluster = Cluster::of(&[1, 2, 3]).await;
     let old = cluster.leader().await;
     let term = cluster.at(old).handle.term();
@@ -208,7 +207,7 @@ async fn k21_a_leader_without_its_quorum_answers_nothing_and_stops_calling_itsel
     until(|| cluster.leader_among(&others).is_some()).await;
     let next = cluster.leader_among(&others).unwrap();
     cluster.at(next).put("k", "2").await;
-    cluster.wires.mend(&url(old));
+    cluster.wires.heal(&url(old));
     cluster.at(old).handle.read_index(soon()).await.unwrap();
     assert_eq!(cluster.at(old).get("k").as_deref(), Some("2"));
     cluster.shutdown().await;
@@ -246,7 +245,7 @@ async fn k05_a_leaders_own_decision_reaches_no_other_leader_and_no_other_term() 
         }
     };
     let next = timeout(Duration::from_secs(20), elected).await.unwrap();
-    cluster.wires.mend(&url(old));
+    cluster.wires.heal(&url(old));
     cluster.at(next).put("k", "1").await;
     cluster.caught_up(old, next).await;
     let refused = stale.await.unwrap();
@@ -275,16 +274,16 @@ async fn k05_a_leaders_own_decision_reaches_no_other_leader_and_no_other_term() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k31_a_follower_that_was_cut_off_comes_back_without_an_election() {
-    let cluster = Cluster::calm(&[1, 2, 3]).await;
+    let cluster = Cluster::stable(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let cut = cluster.follower().await;
     let term = cluster.at(leader).handle.term();
     cluster.wires.cut(&url(cut));
     // Wait until it has no leader and has asked for votes.
-    let asked_before = cluster.wires.pre_votes();
+    let requested_before = cluster.wires.pre_votes();
     let is_alone = || *cluster.at(cut).handle.leadership().borrow() == Leadership::None;
     let during = async {
-        while !is_alone() || cluster.wires.pre_votes() == asked_before {
+        while !is_alone() || cluster.wires.pre_votes() == requested_before {
             cluster.at(leader).put("k", "during").await;
             sleep(Duration::from_millis(20)).await;
         }
@@ -295,7 +294,7 @@ async fn k31_a_follower_that_was_cut_off_comes_back_without_an_election() {
         term,
         "it may not raise its term"
     );
-    cluster.wires.mend(&url(cut));
+    cluster.wires.heal(&url(cut));
     cluster.at(leader).put("k", "after").await;
     cluster.at(cut).handle.read_index(soon()).await.unwrap();
     assert_eq!(cluster.at(cut).get("k").as_deref(), Some("after"));
@@ -306,44 +305,47 @@ async fn k31_a_follower_that_was_cut_off_comes_back_without_an_election() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_leadership_moves_on_demand_and_before_a_leader_stops() {
-    let mut cluster = Cluster::calm(&[1, 2, 3]).await;
-    let leader = cluster.leader().await;
-    let target = cluster.follower().await;
-    assert_eq!(
-        cluster
-            .at(target)
-            .handle
-            .move_leader(id(leader), soon())
-            .await,
-        Err(TransferError::NotLeader)
-    );
-    until(|| cluster.at(leader).handle.is_followed()).await;
-    assert_eq!(
-        cluster.at(leader).handle.move_leader(id(9), soon()).await,
-        Err(TransferError::NotAVoter)
-    );
-    cluster.move_leader(leader, target).await;
-    assert_eq!(cluster.leader().await, target);
-    cluster.at(leader).put("k", "1").await;
+    in_virtual_time(async |execution| {
+        let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
+        let leader = cluster.leader().await;
+        let target = cluster.follower().await;
+        assert_eq!(
+            cluster
+                .at(target)
+                .handle
+                .move_leader(id(leader), soon())
+                .await,
+            Err(TransferError::NotLeader)
+        );
+        until(|| cluster.at(leader).handle.is_followed()).await;
+        assert_eq!(
+            cluster.at(leader).handle.move_leader(id(9), soon()).await,
+            Err(TransferError::NotAVoter)
+        );
+        cluster.move_leader(leader, target).await;
+        assert_eq!(cluster.leader().await, target);
+        cluster.at(leader).put("k", "1").await;
 
-    let term = cluster.at(leader).handle.term();
-    let begun = Instant::now();
-    cluster.stop(target).await;
-    cluster.leader().await;
-    cluster.at(leader).put("k", "2").await;
-    assert!(
-        begun.elapsed() < Duration::from_secs(5),
-        "{:?}",
-        begun.elapsed()
-    );
-    assert_eq!(
-        cluster.at(leader).handle.term().get(),
-        term.get() + 1,
-        "one election, which the stopping leader began"
-    );
-    cluster.shutdown().await;
+        let term = cluster.at(leader).handle.term();
+        let begun = Instant::now();
+        cluster.stop(target).await;
+        cluster.leader().await;
+        cluster.at(leader).put("k", "2").await;
+        assert!(
+            begun.elapsed() < Duration::from_secs(5),
+            "{:?}",
+            begun.elapsed()
+        );
+        assert_eq!(
+            cluster.at(leader).handle.term().get(),
+            term.get() + 1,
+            "one election, which the stopping leader began"
+        );
+        cluster.shutdown().await;
+    })
+    .await;
 }
 
 /// No other member can call the leader, which calls them all. They get another leader, and the old
@@ -368,7 +370,7 @@ async fn k25_a_leader_that_cannot_be_called_hands_over() {
         let next = cluster.leader_among(&others);
 
         // Long enough for some elections, if it could win one.
-        sleep(10 * CALM_ELECTION_TIMEOUT).await;
+        sleep(10 * LONG_ELECTION_TIMEOUT).await;
         assert_eq!(cluster.leader_among(&others), next);
         cluster.wires.open_port(&url(old));
         cluster.caught_up(old, others[0]).await;
@@ -390,7 +392,7 @@ async fn k25_a_leader_whose_successor_cannot_take_over_is_elected_again() {
         cluster.wires.close_port(&url(leader));
         let handle = cluster.at(leader).handle.clone();
         let term = handle.term();
-        handle.hand_over_unreachable(term, id(target), Instant::now() + ELECTION_TIMEOUT).await.unwrap();
+        handle.announce(id(target), Instant::now() + ELECTION_TIMEOUT).await.unwrap();
         until(|| matches!(*handle.leadership().borrow(), Leadership::Leader { term: now } if now > term)).await;
         cluster.at(leader).put("k", "v").await;
         drop(handle);
@@ -410,8 +412,24 @@ async fn the_leadership_does_not_go_to_a_member_that_stops_as_well() {
     else {
         panic!("two others");
     };
-    cluster.at(stopping).handle.note_stop();
+    cluster.at(stopping).handle.record_stop();
     cluster.at(leader).handle.hand_over(|_| true, soon()).await;
     assert_eq!(cluster.leader().await, staying);
     cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_that_cannot_be_opened_is_retried_with_a_backoff() {
+    in_virtual_time(async |execution| {
+        let cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
+        let leader = cluster.leader().await;
+        cluster.wires.starve(&url(cluster.follower().await));
+        cluster.at(leader).put("k", "v").await;
+        let before = cluster.wires.streams();
+        sleep(Duration::from_secs(2)).await;
+        let attempts = cluster.wires.streams() - before;
+        assert!((15..=25).contains(&attempts), "{attempts} attempts");
+        cluster.shutdown().await;
+    })
+    .await;
 }

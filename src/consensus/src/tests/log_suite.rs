@@ -188,6 +188,7 @@ async fn our_log_store_keeps_openrafts_contract() {
     get_initial_state_membership_from_sm_inlog_is_smaller,
     get_initial_state_membership_from_log_insm_is_smaller, get_initial_state_with_state,
     get_initial_state_last_log_gt_sm, get_initial_state_last_log_lt_sm,
+    get_initial_state_last_log_lt_sm_past_snapshot, get_initial_state_sm_lt_purged,
     get_initial_state_inverted_log_order, get_initial_state_conflict_at_same_index,
     get_initial_state_re_apply_committed, save_vote, get_log_entries, limited_get_log_entries,
     leader_bounded_stream, entries_stream, try_get_log_entry, log_reader_reads_new_entries, initial_logs,

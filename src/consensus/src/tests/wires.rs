@@ -9,7 +9,9 @@ use std::time::Duration;
 use futures::{FutureExt, StreamExt, future, stream};
 use parking_lot::Mutex;
 use proto::quoratepb as pb;
-use transport::{Answer, CallError, Dialer, Peer, PeerCall, PeerReply, Requests, Responses};
+use transport::{
+    CallError, Dialer, Peer, PeerCall, PeerReply, Requests, ResponseFuture, Responses,
+};
 
 /// All wires. Clones are cheap and share all state.
 #[derive(Clone, Default)]
@@ -33,6 +35,7 @@ struct Shared {
     snapshots: BTreeSet<u64>,
     pre_votes: usize,
     heartbeats: usize,
+    streams: usize,
 }
 
 impl Wires {
@@ -49,7 +52,7 @@ impl Wires {
         self.shared.lock().cut.insert(url.to_owned());
     }
 
-    pub(crate) fn mend(&self, url: &str) {
+    pub(crate) fn heal(&self, url: &str) {
         self.shared.lock().cut.remove(url);
     }
 
@@ -93,6 +96,11 @@ impl Wires {
         self.shared.lock().pre_votes
     }
 
+    /// Number of attempts to open a replication stream.
+    pub(crate) fn streams(&self) -> usize {
+        self.shared.lock().streams
+    }
+
     /// Number of sent heartbeats.
     pub(crate) fn heartbeats(&self) -> usize {
         self.shared.lock().heartbeats
@@ -101,12 +109,12 @@ impl Wires {
 
 /// The wires of one member. Cutting it off also cuts its own calls.
 #[derive(Clone)]
-pub(crate) struct Outlet {
+pub(crate) struct MemberWires {
     pub(crate) wires: Wires,
     pub(crate) own_url: String,
 }
 
-impl Dialer for Outlet {
+impl Dialer for MemberWires {
     fn dial(&self, urls: &[String]) -> Arc<dyn Peer> {
         Arc::new(Wire {
             outlet: self.clone(),
@@ -117,7 +125,7 @@ impl Dialer for Outlet {
 
 impl Dialer for Wires {
     fn dial(&self, urls: &[String]) -> Arc<dyn Peer> {
-        Outlet {
+        MemberWires {
             wires: self.clone(),
             own_url: String::new(),
         }
@@ -127,7 +135,7 @@ impl Dialer for Wires {
 
 #[derive(Clone)]
 struct Wire {
-    outlet: Outlet,
+    outlet: MemberWires,
     url: String,
 }
 
@@ -153,17 +161,20 @@ impl Wire {
             .ok_or_else(|| CallError::Unreachable("cut".to_owned()))
     }
 
-    fn pass<T: Send + 'static>(&self, call: impl FnOnce(&dyn Peer) -> Answer<T>) -> Answer<T> {
-        let (wire, answer) = match self.peer() {
+    fn pass<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&dyn Peer) -> ResponseFuture<T>,
+    ) -> ResponseFuture<T> {
+        let (wire, reply) = match self.peer() {
             Ok(peer) => (self.clone(), call(&*peer)),
             Err(error) => return future::ready(Err(error)).boxed(),
         };
         async move {
-            let answer = answer.await;
+            let reply = reply.await;
             if wire.is_cut() {
                 Err(CallError::Interrupted("cut".to_owned()))
             } else {
-                answer
+                reply
             }
         }
         .boxed()
@@ -203,7 +214,8 @@ impl Peer for Wire {
         &self,
         requests: Requests<pb::AppendRequest>,
         idle: Duration,
-    ) -> Answer<Responses<pb::AppendResponse>> {
+    ) -> ResponseFuture<Responses<pb::AppendResponse>> {
+        self.outlet.wires.shared.lock().streams += 1;
         let wire = self.clone();
         let is_starved =
             move |wire: &Self| wire.outlet.wires.shared.lock().starved.contains(&wire.url);
@@ -220,7 +232,7 @@ impl Peer for Wire {
             .boxed()
     }
 
-    fn call(&self, call: PeerCall, timeout: Duration) -> Answer<PeerReply> {
+    fn call(&self, call: PeerCall, timeout: Duration) -> ResponseFuture<PeerReply> {
         match call {
             PeerCall::Heartbeat(_) => self.outlet.wires.shared.lock().heartbeats += 1,
             PeerCall::PreVote(_) => self.outlet.wires.shared.lock().pre_votes += 1,
@@ -229,7 +241,7 @@ impl Peer for Wire {
         self.pass(|peer| peer.call(call, timeout))
     }
 
-    fn probe(&self, timeout: Duration) -> Answer<pb::ProbeResponse> {
+    fn probe(&self, timeout: Duration) -> ResponseFuture<pb::ProbeResponse> {
         self.pass(|peer| peer.probe(timeout))
     }
 
@@ -237,7 +249,7 @@ impl Peer for Wire {
         &self,
         chunks: Requests<pb::SnapshotChunk>,
         idle: Duration,
-    ) -> Answer<pb::SnapshotResponse> {
+    ) -> ResponseFuture<pb::SnapshotResponse> {
         let frames_max = self.outlet.wires.shared.lock().snapshot_frames_max;
         let is_broken = Arc::new(AtomicBool::new(false));
         let breaks = is_broken.clone();
@@ -253,22 +265,22 @@ impl Peer for Wire {
             future::ready(!breaks_now)
         });
         let chunks = paced(self.clone(), chunks.boxed());
-        let answer = self.pass(|peer| peer.snapshot(chunks, idle));
-        let interrupted = move |answer| {
+        let reply = self.pass(|peer| peer.snapshot(chunks, idle));
+        let interrupted = move |reply| {
             if is_broken.load(Ordering::Relaxed) {
                 Err(CallError::Interrupted("broken".to_owned()))
             } else {
-                answer
+                reply
             }
         };
-        answer.map(interrupted).boxed()
+        reply.map(interrupted).boxed()
     }
 
     fn fetch(
         &self,
         request: pb::FetchRequest,
         idle: Duration,
-    ) -> Answer<Responses<pb::SnapshotChunk>> {
+    ) -> ResponseFuture<Responses<pb::SnapshotChunk>> {
         let wire = self.clone();
         self.pass(|peer| peer.fetch(request, idle))
             .map(|opened| opened.map(|all| while_whole(wire, all)))

@@ -1,0 +1,75 @@
+//! Reads replication requests in a task of their own, so that each read of the log finishes.
+//!
+//! openraft reads the log while its request stream is polled, and holds a lock meanwhile. A purge
+//! waits for that lock, and all later writes wait for the purge. But HTTP/2 can stop polling in the
+//! middle of a read, when the peer's window is full. One frozen follower could then stop the
+//! leader.
+
+use futures::{Stream, StreamExt, stream};
+use tokio::sync::mpsc;
+
+use crate::runtime::spawn;
+
+/// Returns the same items, and reads at most one ahead. The task ends with either stream.
+pub(crate) fn read_ahead<T: Send + 'static>(
+    mut items: impl Stream<Item = T> + Send + Unpin + 'static,
+) -> impl Stream<Item = T> + Send + 'static {
+    let (sender, mut receiver) = mpsc::channel(1);
+    spawn(async move {
+        while let Ok(permit) = sender.reserve().await {
+            let item = tokio::select! {
+                biased;
+                () = sender.closed() => None,
+                item = items.next() => item,
+            };
+            let Some(item) = item else { return };
+            permit.send(item);
+        }
+    });
+    stream::poll_fn(move |context| receiver.poll_recv(context))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use tokio::sync::Semaphore;
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+
+    const READ_TIME: Duration = Duration::from_secs(1);
+
+    /// Three items, each of which is read under `lock`.
+    fn slow_reads(lock: Arc<Semaphore>) -> stream::BoxStream<'static, u8> {
+        let read = move |item| {
+            let lock = lock.clone();
+            async move {
+                let _held = lock.acquire().await.unwrap();
+                sleep(READ_TIME).await;
+                item
+            }
+        };
+        stream::iter([1, 2, 3]).then(read).boxed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_finishes_although_the_transport_stops_polling() {
+        let lock = Arc::new(Semaphore::new(1));
+        let mut items = read_ahead(slow_reads(lock.clone()));
+        assert!(timeout(READ_TIME / 2, items.next()).await.is_err());
+        assert_eq!(lock.available_permits(), 0);
+        assert!(timeout(READ_TIME, lock.acquire()).await.is_ok());
+        assert_eq!(items.collect::<Vec<_>>().await, [1, 2, 3]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_dropped_stream_cancels_its_read() {
+        let lock = Arc::new(Semaphore::new(1));
+        let mut items = read_ahead(slow_reads(lock.clone()));
+        assert!(timeout(READ_TIME / 2, items.next()).await.is_err());
+        drop(items);
+        assert!(timeout(READ_TIME / 4, lock.acquire()).await.is_ok());
+    }
+}
