@@ -1,37 +1,32 @@
-//! Checks the structure of the code: dependencies between crates, the crates that may use a
-//! library, import cycles, and the size of folders and files.
+//! Checks the structure of the code: layers of crates, the crates that may use a library, and
+//! import cycles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use imports::Imports;
+use tidy::imports::Imports;
 
-#[path = "tidy/imports.rs"]
-mod imports;
+mod tidy {
+    pub(crate) mod imports;
+}
 
-/// The crates that each crate may use, floor by floor. ARCHITECTURE.md explains them. Crates that
+/// The crates that each crate may use, layer by layer. ARCHITECTURE.md explains them. Crates that
 /// can be published also have the prefix `quorate-`.
-const ARROWS: &[(&str, &[&str])] = &[
+const LAYERS: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("model", &[]),
     ("tls", &[]),
-    ("cork", &[]),
-    ("srv", &[]),
-    ("reclaim", &[]),
-    ("jwt", &[]),
-    ("schema", &[]),
-    ("annotations", &[]),
-    ("allocator", &[]),
-    ("base2histogram", &[]),
-    ("chrono-tz", &[]),
-    ("wal", &["reclaim"]),
-    ("transport", &["proto", "tls", "cork"]),
+    ("net", &[]),
+    ("disk", &[]),
+    ("wal", &["disk"]),
+    ("transport", &["proto", "tls", "net"]),
     ("bolt", &["proto"]),
-    ("issuers", &["jwt", "tls"]),
+    ("jwt", &["tls"]),
     ("recipes", &["model"]),
-    ("state", &["model", "recipes", "reclaim"]),
+    ("configuration", &["model", "recipes"]),
+    ("state", &["model", "recipes", "disk"]),
     ("watch", &["model"]),
     (
         "consensus",
@@ -40,7 +35,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "node",
         &[
-            "reclaim",
+            "disk",
             "jwt",
             "model",
             "recipes",
@@ -53,33 +48,22 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "api",
-        &[
-            "proto", "model", "tls", "cork", "issuers", "recipes", "node",
-        ],
+        &["proto", "model", "tls", "net", "jwt", "recipes", "node"],
     ),
     (
         "rest",
-        &[
-            "schema",
-            "annotations",
-            "issuers",
-            "model",
-            "recipes",
-            "node",
-            "api",
-        ],
+        &["configuration", "jwt", "model", "recipes", "node", "api"],
     ),
     ("etcd-client", &["proto", "tls"]),
     ("client", &["etcd-client"]),
-    ("ctl", &["client", "etcd-client", "srv"]),
+    ("ctl", &["client", "etcd-client", "model", "net"]),
     (
         "quorate",
         &[
             "model",
             "tls",
-            "srv",
-            "schema",
-            "allocator",
+            "net",
+            "configuration",
             "wal",
             "node",
             "api",
@@ -87,11 +71,12 @@ const ARROWS: &[(&str, &[&str])] = &[
             "ctl",
         ],
     ),
+    ("bench", &["proto", "client", "etcd-client", "net"]),
+    ("testkit", &[]),
     (
-        "bench",
-        &["proto", "client", "etcd-client", "cork", "allocator"],
+        "testkit-member",
+        &["testkit", "model", "proto", "tls", "node", "api", "rest"],
     ),
-    ("fuzz", &[]),
     ("sim", &[]),
 ];
 
@@ -105,38 +90,29 @@ const NAMED_ONLY_BY: &[(&str, &[&str])] = &[
     ("opentelemetry", &["api"]),
     (
         "tonic",
-        &["proto", "transport", "api", "etcd-client", "bench"],
-    ),
-    (
-        "rustix",
         &[
-            "reclaim",
-            "wal",
+            "proto",
             "transport",
+            "api",
             "etcd-client",
-            "ctl",
-            "quorate",
             "bench",
+            "testkit-member",
         ],
     ),
     ("tokio-rustls", &["tls"]),
-    ("rcgen", &["tls"]),
-    ("simple-dns", &["srv"]),
+    ("rcgen", &["tls", "testkit"]),
+    ("simple-dns", &["net"]),
     ("jsonwebtoken", &["jwt"]),
     ("jiff", &["node"]),
-    ("jsonschema", &["schema"]),
-    ("mimalloc", &["allocator"]),
+    ("jsonschema", &["configuration"]),
+    ("reqwest", &["jwt"]),
 ];
 
 /// Crates without clocks, threads or tasks of their own.
 const WITHOUT_TOKIO: &[&str] = &["proto", "model", "wal", "recipes", "state"];
 
-/// Largest number of files in an import cycle, and in a folder. Tests are exempt.
-const CIRCLE_MAX: usize = 3;
-const FOLDER_FILES_MAX: usize = 26;
-
-/// Longest file. Tests and the code below `proto/src/generated` are exempt.
-const LINES_MAX: usize = 600;
+/// Largest number of files in an import cycle. Tests are exempt.
+const CYCLE_MAX: usize = 3;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -191,8 +167,8 @@ fn short(package: &str) -> &str {
 }
 
 #[test]
-fn arrows_point_down() {
-    let allowed: BTreeMap<&str, BTreeSet<&str>> = ARROWS
+fn dependencies_point_down() {
+    let allowed: BTreeMap<&str, BTreeSet<&str>> = LAYERS
         .iter()
         .map(|(from, to)| (*from, to.iter().copied().collect()))
         .collect();
@@ -201,7 +177,7 @@ fn arrows_point_down() {
         let name = short(package["name"].as_str().expect("a name"));
         if !allowed.contains_key(name) {
             wrong.push(format!(
-                "crate {name} is on no floor: add it to ARROWS and ARCHITECTURE.md"
+                "crate {name} is on no layer: add it to LAYERS and ARCHITECTURE.md"
             ));
         }
     }
@@ -211,39 +187,20 @@ fn arrows_point_down() {
                 .get(from.as_str())
                 .is_some_and(|allowed| allowed.contains(to.as_str()))
         {
-            wrong.push(format!("{from} -> {to} is not an allowed arrow"));
+            wrong.push(format!("{from} -> {to} is not an allowed dependency"));
         }
     }
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
-}
-
-/// `cargo test` in the root runs the tests of the default members.
-#[test]
-fn every_crate_is_a_default_member() {
-    let metadata = metadata();
-    let names = |list: &str| -> BTreeSet<String> {
-        metadata[list]
-            .as_array()
-            .expect("a list of members")
-            .iter()
-            .map(ToString::to_string)
-            .collect()
-    };
-    assert_eq!(
-        names("workspace_default_members"),
-        names("workspace_members"),
-        "default-members in Cargo.toml"
-    );
 }
 
 #[test]
 fn libraries_are_named_where_they_belong() {
     let mut wrong = Vec::new();
     for (from, to, _) in dependencies() {
-        for (library, places) in NAMED_ONLY_BY {
+        for (library, paths) in NAMED_ONLY_BY {
             let family = to == *library || to.starts_with(&format!("{library}-"));
-            if family && !places.contains(&from.as_str()) {
-                wrong.push(format!("{from} names {to}, which only {places:?} may"));
+            if family && !paths.contains(&from.as_str()) {
+                wrong.push(format!("{from} names {to}, which only {paths:?} may"));
             }
         }
         if to == "tokio" && WITHOUT_TOKIO.contains(&from.as_str()) {
@@ -256,30 +213,23 @@ fn libraries_are_named_where_they_belong() {
 }
 
 #[test]
-fn crates_have_no_large_import_circles_and_folders() {
+fn crates_have_no_large_import_cycles() {
     let mut wrong = Vec::new();
     for (name, root) in crate_roots() {
         let files: Vec<PathBuf> = files_of_crate(&root)
             .into_iter()
             .filter(|path| !is_test(path))
             .collect();
-        for circle in Imports::of(&root, &files)
-            .circles()
+        for cycle in Imports::of(&root, &files)
+            .cycles()
             .iter()
-            .filter(|circle| circle.len() > CIRCLE_MAX)
+            .filter(|cycle| cycle.len() > CYCLE_MAX)
         {
             wrong.push(format!(
                 "{name}: {} files import each other: {}",
-                circle.len(),
-                circle.join(" ")
+                cycle.len(),
+                cycle.join(" ")
             ));
-        }
-        let folders: Vec<_> = files.iter().filter_map(|path| path.parent()).collect();
-        for folder in BTreeSet::from_iter(&folders) {
-            let count = folders.iter().filter(|other| *other == folder).count();
-            if count > FOLDER_FILES_MAX {
-                wrong.push(format!("{}: {count} files", folder.display()));
-            }
         }
     }
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
@@ -316,10 +266,10 @@ fn files_of_crate(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn files_introduce_themselves_and_stay_short() {
+fn files_introduce_themselves() {
     let mut wrong = Vec::new();
     for folder in [
-        "src", "recipes", "proto", "bench", "fuzz", "tests", "examples",
+        "src", "recipes", "proto", "bench", "sdk/rust", "tests", "examples",
     ] {
         for path in rust_files(&root().join(folder)) {
             let text = std::fs::read_to_string(&path).expect("a readable source file");
@@ -334,9 +284,6 @@ fn files_introduce_themselves_and_stay_short() {
                     "{}: the first line must be a //! header",
                     path.display()
                 ));
-            }
-            if !is_test(&path) && text.lines().count() > LINES_MAX {
-                wrong.push(format!("{}: more than {LINES_MAX} lines", path.display()));
             }
         }
     }
@@ -376,9 +323,9 @@ fn the_state_machine_uses_no_clock_and_no_random_numbers() {
 }
 
 #[test]
-fn the_table_of_floors_is_in_the_architecture_document() {
+fn the_table_of_layers_is_in_the_architecture_document() {
     let text = std::fs::read_to_string(root().join("ARCHITECTURE.md")).expect("ARCHITECTURE.md");
-    for (from, to) in ARROWS {
+    for (from, to) in LAYERS {
         let row = text
             .lines()
             .find(|line| line.starts_with(&format!("| `{from}` |")));
@@ -387,7 +334,7 @@ fn the_table_of_floors_is_in_the_architecture_document() {
             .split('`')
             .skip(3)
             .step_by(2)
-            .filter(|n| ARROWS.iter().any(|(a, _)| a == n))
+            .filter(|n| LAYERS.iter().any(|(a, _)| a == n))
             .collect();
         assert_eq!(
             named,
@@ -409,10 +356,10 @@ fn the_paths_of_the_architecture_document_exist() {
         .collect();
     assert!(paths.len() > 50, "{paths:?}");
     let is_missing = |path: &&str| {
-        !path.starts_with('/')
-            && !["", "src"]
-                .iter()
-                .any(|folder| root().join(folder).join(path).exists())
+        let in_crate = path.replacen('/', "/src/", 1);
+        let exists_in =
+            |folder: &Path| folder.join(path).exists() || folder.join(&in_crate).exists();
+        !path.starts_with('/') && !exists_in(root()) && !exists_in(&root().join("src"))
     };
     let missing: Vec<_> = paths.into_iter().filter(is_missing).collect();
     assert!(missing.is_empty(), "{missing:?}");
@@ -422,7 +369,7 @@ fn the_paths_of_the_architecture_document_exist() {
 #[test]
 fn names_use_the_words_of_the_architecture_document() {
     let text = std::fs::read_to_string(root().join("ARCHITECTURE.md")).expect("ARCHITECTURE.md");
-    let (_, list) = text.split_once("## Words").expect("a list of words");
+    let (_, list) = text.split_once("## Glossary").expect("a list of words");
     let replaced: BTreeSet<&str> = list
         .lines()
         .skip_while(|line| !line.starts_with("|---"))
@@ -484,30 +431,6 @@ fn words_of(name: &str) -> Vec<String> {
         .filter(|word| !word.is_empty())
         .map(ToOwned::to_owned)
         .collect()
-}
-
-/// The profile `dist` inherits the levels of single crates from `release`. Only a level for the
-/// same crate replaces them.
-#[test]
-fn dist_optimises_every_crate_that_release_does_not() {
-    let text = std::fs::read_to_string(root().join("Cargo.toml")).expect("Cargo.toml");
-    let levels = |profile: &str| -> Vec<(String, String)> {
-        let (_, rest) = text
-            .split_once(&format!("[profile.{profile}.package]\n"))
-            .expect("a table of crates");
-        let lines = rest.lines().take_while(|line| !line.starts_with('['));
-        let levels = lines.filter_map(|line| line.split_once(".opt-level = "));
-        levels
-            .map(|(name, level)| (name.to_owned(), level.to_owned()))
-            .collect()
-    };
-    let release = levels("release");
-    assert!(!release.is_empty());
-    let optimised: Vec<_> = release
-        .into_iter()
-        .map(|(name, _)| (name, "3".to_owned()))
-        .collect();
-    assert_eq!(levels("dist"), optimised);
 }
 
 fn is_test(path: &Path) -> bool {

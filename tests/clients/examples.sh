@@ -120,6 +120,19 @@ for language in "${languages[@]}"; do
     done
 done
 
+# Each example in Rust plays all parties itself. Cargo builds them together with the tests.
+rust_prints() { # example pattern
+    echo "$1 in Rust"
+    local output
+    output=$("${CARGO_TARGET_DIR:-target}/debug/examples/$1" "$QUORATE")
+    grep -qE "$2" <<<"$output" || failed "unexpected output: $output"
+}
+rust_prints mutex 'the counter is 20$'
+rust_prints leader_election ': (anna, bert|bert, anna)$'
+rust_prints barrier '^3 of 3 workers'
+rust_prints config_push 'the sizes were \[5, 6\]$'
+rust_prints watch_sse /example/sse
+
 echo "eight count at once, and none is lost"
 counting=()
 for _ in $(seq 8); do

@@ -7,6 +7,8 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use crate::cluster::http::request;
 use crate::differential::target::{Etcd, Target};
 use crate::server::{Server, fresh};
@@ -64,7 +66,7 @@ fn run(program: &Path, url: &str, step: &Step, lease: &mut String) -> String {
         .stderr(Stdio::piped());
     let mut process = command
         .spawn()
-        .expect("the program runs; etcdctl is installed by tests/clients/install.sh");
+        .expect("the program runs; `make test` puts etcdctl on the PATH");
     // A command that does not read its input may end before all of it is written.
     let _ = process
         .stdin
@@ -85,10 +87,10 @@ fn run(program: &Path, url: &str, step: &Step, lease: &mut String) -> String {
         .rfind(|line| line.starts_with("Error: "))
         .unwrap_or_default();
     // Ids of leases, addresses, times and sizes of stores differ.
-    let said = format!("{stdout}{error}\n")
+    let printed = format!("{stdout}{error}\n")
         .replace(lease.as_str(), "LEASE")
         .replace(url.trim_start_matches("http://"), "ADDRESS");
-    format!("{said}exit code {:?}", output.status.code())
+    format!("{printed}exit code {:?}", output.status.code())
 }
 
 /// Returns a link to the binary with the name `etcdctl`.
@@ -99,7 +101,7 @@ fn ours(folder: &Path) -> PathBuf {
 }
 
 #[test]
-fn who_does_not_answer_is_named() {
+fn who_does_not_respond_is_named() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = silent.local_addr().expect("an address").to_string();
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
@@ -113,19 +115,19 @@ fn who_does_not_answer_is_named() {
             &address,
         ])
         .output();
-    let said = String::from_utf8(output.expect("the binary runs").stderr).expect("text");
+    let output = String::from_utf8(output.expect("the binary runs").stderr).expect("text");
     assert!(
-        said.starts_with(&format!("{address}: no answer within 300ms")),
-        "{said}"
+        output.starts_with(&format!("{address}: no response within 300ms")),
+        "{output}"
     );
     assert!(
-        said.ends_with("\nError: context deadline exceeded\n"),
-        "{said}"
+        output.ends_with("\nError: context deadline exceeded\n"),
+        "{output}"
     );
 }
 
 #[tokio::test]
-#[ignore = "needs Debian's etcd-server and etcd-client; `make test` runs it"]
+#[ignore = "needs etcd and etcdctl; `make test` runs it"]
 async fn the_same_commands_say_the_same() {
     let (folder, data) = fresh();
     let own = ours(folder.path());
@@ -267,17 +269,17 @@ fn a_member_is_reached_under_both_names() {
         0o600,
         "a snapshot has all data, and is its owner's alone whatever the mask"
     );
-    let told = "echo $ETCD_WATCH_VALUE; umask; exit 1";
+    let reported = "echo $ETCD_WATCH_VALUE; umask; exit 1";
     let watched = say(
         &quorate,
-        &["watch", "k", "--rev", "1", "--", "sh", "-c", told],
+        &["watch", "k", "--rev", "1", "--", "sh", "-c", reported],
         "",
     );
     assert_eq!(
         watched, "PUT\nk\nv\n\"v\"\n0000\n\nexit code Some(1)",
         "with the user's mask of files"
     );
-    for (words, said) in [
+    for (words, output) in [
         (
             &["validate", "3.5"][..],
             "Downgrade validate success, cluster version 3.6\n\nexit code Some(0)",
@@ -299,7 +301,7 @@ fn a_member_is_reached_under_both_names() {
             "Error: TARGET_VERSION not provided\nexit code Some(128)",
         ),
     ] {
-        assert_eq!(say(&quorate, &[&["downgrade"], words].concat(), ""), said);
+        assert_eq!(say(&quorate, &[&["downgrade"], words].concat(), ""), output);
     }
     configurations_of_the_command_line(&mut |words, input| say(&quorate, words, input));
     assert_eq!(
@@ -314,14 +316,14 @@ fn a_member_is_reached_under_both_names() {
         &["get", "nightly"],
         &["list"],
     ] {
-        let said = say(&quorate, &[&["schedule"], words].concat(), "");
+        let output = say(&quorate, &[&["schedule"], words].concat(), "");
         assert!(
-            said.starts_with("nightly, 0 3 * * *, UTC, queue nightly, next 2"),
-            "{words:?}: {said}"
+            output.starts_with("nightly, 0 3 * * *, UTC, queue nightly, next 2"),
+            "{words:?}: {output}"
         );
         assert!(
-            said.ends_with("T03:00:00.000Z\n\nexit code Some(0)"),
-            "{words:?}: {said}"
+            output.ends_with("T03:00:00.000Z\n\nexit code Some(0)"),
+            "{words:?}: {output}"
         );
     }
     let paused = say(&quorate, &["schedule", "pause", "nightly"], "");
@@ -358,10 +360,43 @@ fn a_member_is_reached_under_both_names() {
     );
 }
 
+#[test]
+fn a_raw_lock_has_etcdctls_key_and_no_session_record() {
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let quorate = env!("CARGO_BIN_EXE_quorate");
+    // The holder lists all keys of the store.
+    let lock = |arguments: &[&str]| {
+        Command::new(quorate)
+            .env("ETCDCTL_ENDPOINTS", &server.url)
+            .env("QUORATE_NAMESPACE", "pay")
+            .arg("lock")
+            .args(arguments)
+            .args(["--", quorate, "get", "--prefix", "--keys-only", ""])
+            .output()
+            .expect("the program runs")
+    };
+    let folders = |arguments: &[&str]| {
+        let keys = String::from_utf8(lock(arguments).stdout).expect("text");
+        let folder = |key: &str| Some(key.rsplit_once('/')?.0.to_owned());
+        keys.lines().filter_map(folder).collect::<Vec<_>>()
+    };
+    assert_eq!(folders(&["job"]), ["/pay/_sessions", "/pay/locks/job"]);
+    assert_eq!(folders(&["--raw", "/my/app"]), ["/my/app"]);
+    for refused in [
+        &["--raw", "--ns=pay", "job"][..],
+        &["--raw", "--client=me", "job"],
+        &["--raw", ""],
+        &["--ns=-", "job"],
+    ] {
+        assert!(!lock(refused).status.success(), "{refused:?}");
+    }
+}
+
 fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> String) {
     let running = "version 4, running, step 1 of 2, 0 applied, 1 required, 0 failed\n\
         0 connected clients belong to this step. The rollout waits for more, unless you promote or abort it";
-    for (words, input, said) in [
+    for (words, input, output) in [
         (
             &["set", "shop/prod", "pool.size=50", "colour=red"][..],
             "",
@@ -423,7 +458,7 @@ fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> 
     ] {
         assert_eq!(
             quorate(&[&["config"], words].concat(), input),
-            format!("{said}\n\nexit code Some(0)")
+            format!("{output}\n\nexit code Some(0)")
         );
     }
 }
@@ -440,7 +475,7 @@ fn queues_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> String) 
     let listed = quorate(&["queue", "list"], "");
     assert_eq!(
         listed,
-        "mail/out, 1 messages, 0 on loan, 0 delayed\n\nexit code Some(0)"
+        "mail/out, 1 messages, 0 in flight, 0 delayed\n\nexit code Some(0)"
     );
     let failed = take(
         quorate,
@@ -497,7 +532,7 @@ async fn a_lock_of_the_command_line_is_that_of_rest() {
         let claims = "/v1/locks/nightly/claims";
         request(&server.url, "POST", claims, "", r#"{"ttl":"10s"}"#)
             .await
-            .expect("an answer")
+            .expect("a response")
     };
     let refused = claim().await;
     assert_eq!(refused.status, 409, "{refused:?}");
@@ -574,13 +609,13 @@ fn a_script_ends_when_its_lock_is_lost() {
     );
 
     let mut holder = lock("trap '' TERM; echo begun; while :; do sleep 0.1; done");
-    server.signal("-STOP");
+    server.signal(Signal::STOP);
     assert_eq!(
         holder.wait().expect("it ends").code(),
         Some(125),
-        "no member answers, and the script ignores SIGTERM"
+        "no member responds, and the script ignores SIGTERM"
     );
-    server.signal("-CONT");
+    server.signal(Signal::CONT);
 }
 
 /// nohup(1) lets a program ignore SIGHUP, and a script has to inherit that.
@@ -633,19 +668,16 @@ async fn a_follower_that_is_stopped_leaves_the_list_of_clients() {
         .expect("a line");
     assert_eq!(line, "{\"a\":1}\n");
     let clients = async || {
-        let answer = request(&server.url, "GET", "/v1/configs/shop/prod/clients", "", "")
+        let response = request(&server.url, "GET", "/v1/configs/shop/prod/clients", "", "")
             .await
-            .expect("an answer");
-        answer.body["items"].as_array().expect("a list").len()
+            .expect("a response");
+        response.body["items"].as_array().expect("a list").len()
     };
     while clients().await == 0 {
         tokio::task::yield_now().await;
     }
-    let told = Command::new("kill")
-        .arg(follower.id().to_string())
-        .status()
-        .expect("kill runs");
-    assert!(told.success() && follower.wait().expect("it ends").success());
+    kill_process(Pid::from_child(&follower), Signal::TERM).expect("the process exists");
+    assert!(follower.wait().expect("it ends").success());
     assert_eq!(clients().await, 0);
 }
 

@@ -1,11 +1,11 @@
 //! A member whose disk reports an error.
 
-use std::path::Path;
 use std::process::Command;
 
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 use tokio::task::JoinSet;
 
+use crate::prerequisites::is_available;
 use crate::server::{Server, command, fresh};
 
 fn put(key: &str) -> PutRequest {
@@ -19,40 +19,48 @@ fn put(key: &str) -> PutRequest {
 /// K26: after a failed sync, the content of the disk is unknown, and the next sync may report
 /// success. So the member ends without an acknowledgement.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs strace; `make test` runs it"]
 async fn k26_a_member_whose_disk_fails_to_sync_ends_and_acknowledges_nothing() {
+    if !is_available(&["strace", "true"], "install strace, and allow ptrace") {
+        return;
+    }
     let (folder, data) = fresh();
-    // Some machines forbid programs in the temporary folder.
-    let library = Path::new(env!("CARGO_TARGET_TMPDIR")).join("failing_sync.so");
-    let mark = folder.path().join("fails");
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/failing_sync.c");
-    // Rust also links with `cc`, so it is installed.
-    let built = Command::new("cc")
-        .args(["-shared", "-fPIC", "-o"])
-        .arg(&library)
-        .args([source, "-ldl"])
-        .status();
-    assert!(built.expect("cc runs").success());
-
-    let mut preloaded = command(&data, &[]);
-    preloaded
-        .env("LD_PRELOAD", &library)
-        .env("SYNC_FAILS", &mark);
-    let mut server = Server::start_by(preloaded, &data);
+    // strace fails each sync of the file that has this path at the time of the call.
+    let failing = folder
+        .path()
+        .canonicalize()
+        .expect("a folder")
+        .join("failing");
+    let member = command(&data, &[]);
+    let mut traced = Command::new("strace");
+    traced
+        .args(["--daemonize", "--follow-forks", "--output=/dev/null"])
+        .args(["--inject=fdatasync:error=EIO", "--trace-path"])
+        .arg(&failing)
+        .arg(member.get_program())
+        .args(member.get_args());
+    let mut server = Server::start_by(traced, &data);
     let kv = server.kv().await;
     kv.clone().put(put("before")).await.expect("a sound disk");
-    std::fs::write(&mark, "").expect("a mark");
+    let segment = std::fs::read_dir(data.join("wal"))
+        .expect("a log")
+        .map(|entry| entry.expect("a file").path())
+        .find(|path| path.extension().is_some_and(|extension| extension == "wal"))
+        .expect("a segment");
+    std::fs::rename(&segment, &failing).expect("the open segment moves");
     let mut late = JoinSet::new();
     for number in 0..8 {
         let mut kv = kv.clone();
         late.spawn(async move { kv.put(put(&format!("late{number}"))).await });
     }
-    for answer in late.join_all().await {
-        answer.expect_err("nobody knows whether it is on the disk");
+    for response in late.join_all().await {
+        response.expect_err("nobody knows whether it is on the disk");
     }
     let ended = server.ended();
     assert!(!ended.success(), "{ended}");
-    assert!(server.said().contains("fdatasync"), "{}", server.said());
+    assert!(server.output().contains("fdatasync"), "{}", server.output());
 
+    std::fs::rename(&failing, &segment).expect("the segment moves back");
     let server = Server::start(&data, &[]);
     let read = RangeRequest {
         key: "before".into(),

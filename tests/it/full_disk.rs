@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest};
+use testkit::TIMEOUT;
 use tonic::Code;
 use tonic::transport::Channel;
 
@@ -17,9 +18,6 @@ const DISK_MEGABYTES: u32 = 448;
 
 /// Size of a disk with space for one segment and little more.
 const SMALL_DISK_MEGABYTES: u32 = 120;
-
-/// Time limit for a member to detect that its disk is full, or no longer full.
-const PATIENCE: Duration = Duration::from_secs(10);
 
 fn put(key: &str) -> PutRequest {
     PutRequest {
@@ -41,7 +39,7 @@ async fn put_until(kv: &mut KvClient<Channel>, is_refused: bool) {
             Err(status) => assert_eq!(status.code(), Code::ResourceExhausted, "{status}"),
         }
         assert!(
-            begun.elapsed() < PATIENCE,
+            begun.elapsed() < TIMEOUT,
             "writes are {}refused",
             if is_refused { "not " } else { "" }
         );
@@ -52,8 +50,11 @@ async fn put_until(kv: &mut KvClient<Channel>, is_refused: bool) {
 /// K28: on a full disk, a member refuses only requests that need space, and only as long as the
 /// disk is full.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs root to mount a small disk; `make test` runs it"]
-async fn k28_on_a_full_disk_a_member_reads_deletes_and_waits_for_room() {
+#[ignore = "needs user namespaces; `make test` runs it"]
+async fn k28_on_a_full_disk_a_member_reads_deletes_and_waits_for_capacity() {
+    if !SmallDisk::is_supported() {
+        return;
+    }
     let (_folder, data) = fresh();
     let disk = SmallDisk::mount(&data, DISK_MEGABYTES);
     // With this setting, the member tries to write its state many times while the disk is full.
@@ -138,10 +139,13 @@ async fn k28_on_a_full_disk_a_member_reads_deletes_and_waits_for_room() {
 /// for its log at its first start does the same. When there is space again, the member has all
 /// acknowledged writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs root to mount a small disk; `make test` runs it"]
+#[ignore = "needs user namespaces; `make test` runs it"]
 async fn k28_a_full_log_ends_the_member_and_loses_nothing() {
+    if !SmallDisk::is_supported() {
+        return;
+    }
     let (_folder, data) = fresh();
-    let disk = SmallDisk::mount(&data, SMALL_DISK_MEGABYTES);
+    let mut disk = SmallDisk::mount(&data, SMALL_DISK_MEGABYTES);
     let mut server = Server::start(&data, &[]);
     let mut kv = server.kv().await;
     let mut acknowledged: BTreeMap<String, Bytes> = BTreeMap::new();
@@ -172,15 +176,15 @@ async fn k28_a_full_log_ends_the_member_and_loses_nothing() {
         }
     }
     let status = server.ended();
-    let said = server.said();
-    assert_eq!(status.code(), Some(1), "{said}");
-    assert_one_line(&said);
+    let output = server.output();
+    assert_eq!(status.code(), Some(1), "{output}");
+    assert_one_line(&output);
 
-    let (code, said) = refused(&data.join("another"), &[]);
-    assert_eq!(code, Some(1), "{said}");
-    assert_one_line(&said);
+    let (code, output) = refused(&data.join("another"), &[]);
+    assert_eq!(code, Some(1), "{output}");
+    assert_one_line(&output);
 
-    disk.grow(4 * SMALL_DISK_MEGABYTES);
+    disk.resize(4 * SMALL_DISK_MEGABYTES);
     let server = Server::start(&data, &[]);
     let all = RangeRequest {
         key: "k".into(),
@@ -210,13 +214,13 @@ async fn k28_a_full_log_ends_the_member_and_loses_nothing() {
 }
 
 /// Checks that exactly one line reports the full disk.
-fn assert_one_line(said: &str) {
-    let lines: Vec<&str> = said
+fn assert_one_line(output: &str) {
+    let lines: Vec<&str> = output
         .lines()
         .filter(|line| line.starts_with("quorate: "))
         .collect();
     assert!(
         lines.len() == 1 && lines[0].contains("No space left on device"),
-        "said {said}"
+        "said {output}"
     );
 }

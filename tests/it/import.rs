@@ -30,7 +30,7 @@ fn etcdctl(url: &str, words: &[&str]) {
         .args(["--endpoints", url])
         .args(words)
         .output();
-    let output = output.expect("etcdctl is installed by tests/clients/install.sh");
+    let output = output.expect("`make test` puts etcdctl on the PATH");
     assert!(output.status.success(), "{output:?}");
 }
 
@@ -92,7 +92,7 @@ async fn keys_at(client: &Client, revision: i64) -> Vec<KeyValue> {
 }
 
 #[tokio::test]
-#[ignore = "needs Debian's etcd-server and etcd-client; `make test` runs it"]
+#[ignore = "needs etcd and etcdctl; `make test` runs it"]
 async fn all_of_an_etcd_is_here_after_an_import() {
     let (folder, data) = fresh();
     let etcd = Etcd::start(&data.with_extension("etcd"));
@@ -106,9 +106,10 @@ async fn all_of_an_etcd_is_here_after_an_import() {
     );
 
     let imported = import(&file, &data);
-    let said = String::from_utf8_lossy(&imported.stdout).into_owned();
+    let output = String::from_utf8_lossy(&imported.stdout).into_owned();
     assert!(
-        imported.status.success() && said.starts_with("imported 203 keys and 1 leases at revision"),
+        imported.status.success()
+            && output.starts_with("imported 203 keys and 1 leases at revision"),
         "{imported:?}"
     );
     let server = Server::start(&data, &[]);
@@ -139,12 +140,12 @@ async fn all_of_an_etcd_is_here_after_an_import() {
         "etcdserver: mvcc: required revision has been compacted"
     );
 
-    let ask = LeaseTimeToLiveRequest {
+    let request = LeaseTimeToLiveRequest {
         id: lease,
         keys: true,
     };
-    let mut ours = here.lease_time_to_live(ask).await.expect("a lease");
-    let theirs = there.lease_time_to_live(ask).await;
+    let mut ours = here.lease_time_to_live(request).await.expect("a lease");
+    let theirs = there.lease_time_to_live(request).await;
     let mut theirs = theirs.expect("a lease");
     ours.keys.sort();
     theirs.keys.sort();
@@ -191,7 +192,7 @@ async fn all_of_an_etcd_is_here_after_an_import() {
 }
 
 #[tokio::test]
-#[ignore = "needs Debian's etcd-server and etcd-client; `make test` runs it"]
+#[ignore = "needs etcd and etcdctl; `make test` runs it"]
 async fn a_file_that_is_no_whole_snapshot_is_refused() {
     let (folder, data) = fresh();
     let etcd = Etcd::start(&data.with_extension("etcd"));
@@ -219,7 +220,7 @@ async fn a_file_that_is_no_whole_snapshot_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "needs Debian's etcd-server and etcd-client; `make test` runs it"]
+#[ignore = "needs etcd and etcdctl; `make test` runs it"]
 async fn users_move_in_with_their_passwords_and_rights() {
     let (folder, data) = fresh();
     let etcd = Etcd::start(&data.with_extension("etcd"));
@@ -252,9 +253,9 @@ async fn users_move_in_with_their_passwords_and_rights() {
     );
 
     let imported = import(&file, &data);
-    let said = String::from_utf8_lossy(&imported.stdout).into_owned();
+    let output = String::from_utf8_lossy(&imported.stdout).into_owned();
     assert!(
-        imported.status.success() && said.contains("with 3 users and 1 roles; auth is on"),
+        imported.status.success() && output.contains("with 3 users and 1 roles; auth is on"),
         "{imported:?}"
     );
     let server = Server::start(&data, &[]);
@@ -281,12 +282,12 @@ async fn users_move_in_with_their_passwords_and_rights() {
             "etcdserver: permission denied"
         );
     }
-    let stranger = client("ann", "another")
+    let outsider = client("ann", "another")
         .range(get("a/1"))
         .await
         .expect_err("a wrong password");
     assert_eq!(
-        stranger.to_string(),
+        outsider.to_string(),
         "etcdserver: authentication failed, invalid user ID or password"
     );
     let root = client("root", "secret");

@@ -5,11 +5,12 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use proto::etcdserverpb::RangeRequest;
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::server::{Server, fresh};
 
 /// Time limit for a client to join the queue. It is far longer than necessary.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn client(server: &Server, words: &[&str]) -> Child {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
@@ -23,24 +24,20 @@ fn client(server: &Server, words: &[&str]) -> Child {
 
 /// Sends SIGTERM to a client. Returns its exit status and its standard error.
 fn end(mut client: Child) -> (Option<i32>, String) {
-    let told = Command::new("kill")
-        .args(["-TERM", &client.id().to_string()])
-        .status()
-        .expect("kill runs");
-    assert!(told.success());
-    let mut said = String::new();
+    kill_process(Pid::from_child(&client), Signal::TERM).expect("the process exists");
+    let mut output = String::new();
     client
         .stderr
         .take()
         .expect("stderr is piped")
-        .read_to_string(&mut said)
+        .read_to_string(&mut output)
         .expect("text");
     (
         client
             .wait()
             .expect("a process of our own can be awaited")
             .code(),
-        said,
+        output,
     )
 }
 
@@ -57,7 +54,7 @@ async fn contenders(server: &Server, name: &str, count: i64) {
         while kv
             .range(claims.clone())
             .await
-            .expect("an answer")
+            .expect("a response")
             .into_inner()
             .count
             != count
@@ -65,7 +62,7 @@ async fn contenders(server: &Server, name: &str, count: i64) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, queued)
+    tokio::time::timeout(TIMEOUT, queued)
         .await
         .expect("they queue up");
 }

@@ -1,21 +1,15 @@
 //! Tests with real processes and real clients. They start, kill, stop and restart the compiled
 //! program, and use it over the network.
 
-mod certificates;
-#[path = "../checker/mod.rs"]
-mod checker;
-#[path = "../checker/tests.rs"]
-mod checker_tests;
-mod ports;
-mod rng;
+mod prerequisites;
 mod server;
 mod small_disk;
 
 mod cluster;
 mod differential;
 mod documents;
+mod egress_proxy;
 mod etcdctl;
-mod examples;
 mod failing_disk;
 mod full_disk;
 mod fuzz;
@@ -26,5 +20,6 @@ mod library;
 mod memory;
 mod moving_in;
 mod restore;
+mod schema_checks;
 mod settings;
 mod start;

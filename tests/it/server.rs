@@ -9,11 +9,10 @@ use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::watch_client::WatchClient;
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+use testkit::TIMEOUT;
 use tonic::transport::{Channel, Endpoint};
-
-/// Time limit for the start and the end of a member. It is far longer than necessary.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A running member. It is killed on drop.
 pub(crate) struct Server {
@@ -35,7 +34,7 @@ impl Server {
     /// Starts a member with a changed [`command`].
     pub(crate) fn start_by(mut command: Command, data: &Path) -> Self {
         let [log, notify] = ["log", "notify"].map(|extension| data.with_extension(extension));
-        let said = File::create(&log).expect("a file for what the member says");
+        let output = File::create(&log).expect("a file for what the member says");
         let _ = std::fs::remove_file(&notify);
         let ready = UnixDatagram::bind(&notify).expect("a socket in the place of systemd's");
         ready
@@ -43,11 +42,11 @@ impl Server {
             .expect("a timeout");
         let mut process = command
             .env("NOTIFY_SOCKET", &notify)
-            .stdout(said.try_clone().expect("a second handle"))
-            .stderr(said)
+            .stdout(output.try_clone().expect("a second handle"))
+            .stderr(output)
             .spawn()
             .expect("the binary starts");
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut message = [0; 1024];
         let length = loop {
             match ready.recv(&mut message) {
@@ -90,9 +89,9 @@ impl Server {
             .expect("a process of our own can be awaited");
     }
 
-    /// Stops the member in order. Returns the time that this took. A blocking thread waits, so that
-    /// clients can close their connections meanwhile.
-    pub(crate) async fn terminate(self) -> Duration {
+    /// Stops the member in order. A blocking thread waits, so that clients can close their
+    /// connections meanwhile.
+    pub(crate) async fn terminate(self) {
         tokio::task::spawn_blocking(|| self.end())
             .await
             .expect("the member ends")
@@ -100,27 +99,18 @@ impl Server {
 
     /// Makes the member read its settings again.
     pub(crate) fn hang_up(&self) {
-        self.signal("-HUP");
+        self.signal(Signal::HUP);
     }
 
-    /// Sends a signal, such as `-STOP`.
-    pub(crate) fn signal(&self, name: &str) {
-        let pid = self.process.id().to_string();
-        assert!(
-            Command::new("kill")
-                .args([name, &pid])
-                .status()
-                .expect("kill runs")
-                .success()
-        );
+    /// Sends a signal.
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.process), signal).expect("the process exists");
     }
 
-    fn end(mut self) -> Duration {
-        let asked = Instant::now();
-        self.signal("-TERM");
+    fn end(mut self) {
+        self.signal(Signal::TERM);
         let status = wait(&mut self.process);
         assert!(status.success(), "the member ended with {status}");
-        let took = asked.elapsed();
         let mut message = [0; 1024];
         let length = self
             .notifications
@@ -130,7 +120,6 @@ impl Server {
             String::from_utf8_lossy(&message[..length]).trim(),
             "STOPPING=1"
         );
-        took
     }
 
     /// Waits until the member has ended by itself. Returns its exit status.
@@ -154,7 +143,7 @@ impl Server {
     }
 
     /// Returns the member's log.
-    pub(crate) fn said(&self) -> String {
+    pub(crate) fn output(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
@@ -162,7 +151,7 @@ impl Server {
     pub(crate) async fn channel(&self) -> Channel {
         let endpoint = Endpoint::from_shared(self.url.clone()).expect("a valid address");
         endpoint.connect().await.unwrap_or_else(|error| {
-            panic!("{error:?}; the member said: {}", self.said());
+            panic!("{error:?}; the member said: {}", self.output());
         })
     }
 
@@ -200,18 +189,18 @@ pub(crate) fn command(data: &Path, flags: &[&str]) -> Command {
 pub(crate) fn refused(data: &Path, flags: &[&str]) -> (Option<i32>, String) {
     let mut process = command(data, flags).spawn().expect("the binary starts");
     let status = wait(&mut process);
-    let mut said = String::new();
+    let mut output = String::new();
     process
         .stderr
         .take()
         .expect("stderr is piped")
-        .read_to_string(&mut said)
+        .read_to_string(&mut output)
         .expect("readable output");
-    (status.code(), said)
+    (status.code(), output)
 }
 
 fn wait(process: &mut Child) -> std::process::ExitStatus {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(status) = process
             .try_wait()
@@ -221,7 +210,7 @@ fn wait(process: &mut Child) -> std::process::ExitStatus {
         }
         if Instant::now() > deadline {
             let _ = process.kill();
-            panic!("the member did not end within {PATIENCE:?}");
+            panic!("the member did not end within {TIMEOUT:?}");
         }
         std::thread::sleep(Duration::from_millis(5));
     }

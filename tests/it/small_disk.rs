@@ -1,26 +1,61 @@
-//! A small file system for a data directory, so that tests can fill it. This needs root.
+//! A small file system for a data directory, so that tests can fill it.
+//!
+//! A shell mounts a tmpfs in a user namespace, which needs no root. The user's other processes
+//! reach it through `/proc/PID/root`. The shell ends with its input, so even a killed test leaves
+//! no mount behind.
 
 use std::fs::File;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 
-/// A mounted tmpfs. It is unmounted on drop, also after a failed test.
+use tempfile::TempDir;
+
+use crate::prerequisites::is_available;
+
+/// Mounts a tmpfs at `$0`, and gives it each size that the input names.
+const SCRIPT: &str = r#"
+mount -t tmpfs -o mode=700 tmpfs "$0"
+while read -r size; do
+    mount --options-mode ignore -o "remount,size=$size" "$0"
+    echo resized
+done"#;
+
+/// A mounted tmpfs. It is unmounted on drop.
 pub(crate) struct SmallDisk {
     path: PathBuf,
+    shell: Child,
+    _mount_point: TempDir,
 }
 
 impl SmallDisk {
-    /// Mounts a disk of this size at a new path.
+    /// Returns whether this user can mount a disk, and reports the test as skipped if not.
+    pub(crate) fn is_supported() -> bool {
+        is_available(
+            &["unshare", "--map-root-user", "--mount", "true"],
+            "allow user namespaces, as tests/clients/README.md describes",
+        )
+    }
+
+    /// Mounts a disk of this size, and creates `path` as a link to it.
     pub(crate) fn mount(path: &Path, megabytes: u32) -> Self {
-        std::fs::create_dir_all(path).expect("a folder to mount on");
-        let disk = Self {
+        let mount_point = tempfile::tempdir().expect("a temporary folder");
+        let shell = Command::new("unshare")
+            .args(["--map-root-user", "--mount", "sh", "-ec", SCRIPT])
+            .arg(mount_point.path())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("unshare runs");
+        let target = format!("/proc/{}/root{}", shell.id(), mount_point.path().display());
+        std::fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
+        std::os::unix::fs::symlink(target, path).expect("a new path");
+        let mut disk = Self {
             path: path.to_owned(),
+            shell,
+            _mount_point: mount_point,
         };
-        disk.run(
-            "mount",
-            &["-t", "tmpfs", "-o", &format!("size={megabytes}m"), "tmpfs"],
-        );
+        disk.resize(megabytes);
         disk
     }
 
@@ -43,32 +78,20 @@ impl SmallDisk {
         std::fs::remove_file(self.path.join("ballast")).expect("the ballast is there");
     }
 
-    /// Makes the disk larger.
-    pub(crate) fn grow(&self, megabytes: u32) {
-        self.run("mount", &["-o", &format!("remount,size={megabytes}m")]);
-    }
-
-    fn run(&self, command: &str, arguments: &[&str]) {
-        let done = Command::new(command)
-            .args(arguments)
-            .arg(&self.path)
-            .output()
-            .expect("the command runs");
-        let said = String::from_utf8_lossy(&done.stderr).into_owned();
-        assert!(
-            done.status.success(),
-            "{command} on {}, which needs root: {said}",
-            self.path.display()
-        );
+    /// Sets the size of the disk.
+    pub(crate) fn resize(&mut self, megabytes: u32) {
+        let input = self.shell.stdin.as_mut().expect("a pipe");
+        writeln!(input, "{megabytes}m").expect("the shell runs");
+        let mut output = BufReader::new(self.shell.stdout.as_mut().expect("a pipe"));
+        let mut line = String::new();
+        output.read_line(&mut line).expect("text");
+        assert_eq!(line, "resized\n", "mount has failed");
     }
 }
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Lazily, because a member may survive a failed test and still have files open.
-        let _ = Command::new("umount")
-            .arg("--lazy")
-            .arg(&self.path)
-            .output();
+        // `wait` closes the shell's input first.
+        let _ = self.shell.wait();
     }
 }

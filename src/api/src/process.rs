@@ -1,6 +1,9 @@
-//! Metrics of this process from `/proc/self`. Unavailable numbers are left out.
+//! Resource usage and limits of this process. The usage comes from `/proc/self`, so only Linux
+//! reports it.
 
 use std::fs;
+
+use rustix::process::{Resource, getrlimit};
 
 /// Clock ticks per second in `/proc/self/stat`: 100 on every Linux platform that Rust supports.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -71,26 +74,14 @@ pub(crate) fn open_files() -> Option<usize> {
     }
 }
 
-/// Limit of open files; `None` if unknown or unlimited.
+/// Limit of open files; `None` if it is unlimited.
 pub(crate) fn open_files_max() -> Option<usize> {
-    limit("Max open files")?.parse().ok()
+    getrlimit(Resource::Nofile).current?.try_into().ok()
 }
 
 /// Limit of the address space in bytes; the largest number if it is unlimited.
-pub(crate) fn virtual_bytes_max() -> Option<u64> {
-    let limit = limit("Max address space")?;
-    if limit == "unlimited" {
-        Some(u64::MAX)
-    } else {
-        limit.parse().ok()
-    }
-}
-
-/// The soft limit of this name.
-fn limit(name: &str) -> Option<String> {
-    let limits = fs::read_to_string("/proc/self/limits").ok()?;
-    let line = limits.lines().find_map(|line| line.strip_prefix(name))?;
-    line.split_ascii_whitespace().next().map(str::to_owned)
+pub(crate) fn virtual_bytes_max() -> u64 {
+    getrlimit(Resource::As).current.unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -111,12 +102,13 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /proc")]
     fn this_process_is_seen() {
         let usage = Usage::now().expect("a look");
         assert!(usage.resident_bytes > 0 && usage.virtual_bytes > 0);
         assert!(usage.started_at().expect("a time") > 1.6e9);
         assert!(open_files().expect("a count") > 0);
         assert!(open_files_max().is_none_or(|files| files > 3));
-        assert!(virtual_bytes_max().expect("a limit") > usage.virtual_bytes);
+        assert!(virtual_bytes_max() > usage.virtual_bytes);
     }
 }

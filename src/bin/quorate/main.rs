@@ -21,21 +21,15 @@ use rustix::fs::Mode;
 use crate::command_line::{Cli, Task, WalTask};
 use crate::config::Settings;
 
+#[cfg(target_os = "linux")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    if std::env::args_os()
-        .next()
-        .is_some_and(|name| name == schema::CHILD_NAME)
-    {
-        return if schema::serve_parent().is_ok() {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        };
+    if let Some(exit_code) = configuration::schema::run_if_checker() {
+        return exit_code;
     }
-    if let Some(arguments) = invocation::of_a_client(std::env::args_os()) {
+    if let Some(arguments) = invocation::client_arguments(std::env::args_os()) {
         return ctl::main(arguments);
     }
     // This does not apply to clients: `lock` and `watch` run commands, which would inherit the
@@ -45,13 +39,13 @@ fn main() -> ExitCode {
         Err(error) => match error.downcast::<clap::Error>() {
             Ok(error) => error.exit(),
             Err(error) => {
-                eprintln!("quorate: {}", sentence(&error));
+                eprintln!("quorate: {}", error_chain(&error));
                 // As in etcd, a removed member exits with success, so that service managers do not
                 // start it again. They restart a member that failed.
-                let is_for_good = error
+                let is_permanent = error
                     .downcast_ref::<node::Failure>()
-                    .is_some_and(node::Failure::is_for_good);
-                if is_for_good {
+                    .is_some_and(node::Failure::is_permanent);
+                if is_permanent {
                     ExitCode::SUCCESS
                 } else {
                     ExitCode::FAILURE
@@ -62,7 +56,7 @@ fn main() -> ExitCode {
 }
 
 /// Joins the texts of an error and its causes. Leaves out causes that the text already contains.
-fn sentence(error: &anyhow::Error) -> String {
+fn error_chain(error: &anyhow::Error) -> String {
     let mut text = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {
         if !text.contains(&cause) {
@@ -97,7 +91,7 @@ fn run(usual: Mode) -> Result<()> {
 /// about them.
 fn parse() -> Result<(Cli, Vec<String>)> {
     config_sources::read(
-        invocation::of_itself(std::env::args_os()),
+        invocation::server_arguments(std::env::args_os()),
         &config::variables(std::env::vars_os())?,
     )
 }
@@ -117,7 +111,7 @@ fn serve(settings: &Settings, warnings: Vec<String>) -> Result<()> {
 
 /// Reads the settings again, and applies the log level, which is the only one that can change while
 /// a member runs. TLS files do not need this: the member checks them before each handshake.
-fn reload(level: &telemetry::Level) {
+fn reload(level: &telemetry::LogLevelHandle) {
     let reread = parse().and_then(|(cli, _)| {
         let flags = cli
             .server_flags()
@@ -130,14 +124,14 @@ fn reload(level: &telemetry::Level) {
                 "settings reloaded; the log level applies now, all others after a restart"
             )
         }
-        Err(error) => tracing::warn!(error = sentence(&error), "cannot reload the settings"),
+        Err(error) => tracing::warn!(error = error_chain(&error), "cannot reload the settings"),
     }
 }
 
 /// Marks a data directory, so that its member makes a new cluster of itself alone at its next
 /// start.
 fn recover(data_dir: &Path) -> Result<()> {
-    node::ask_to_recover(data_dir)?;
+    node::request_recovery(data_dir)?;
     let mut out = std::io::stdout().lock();
     let data_dir = data_dir.display();
     writeln!(

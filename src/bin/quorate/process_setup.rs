@@ -6,6 +6,10 @@ use std::path::PathBuf;
 use rustix::fs::Mode;
 use rustix::process::{Resource, getrlimit, setrlimit, umask};
 
+/// The limit of open files where the hard limit is infinite. macOS reports such a limit, but can
+/// refuse more than this.
+const OPEN_MAX: u64 = 10_240;
+
 /// Sets the umask, so that only the owner can read new files. They contain data, hashes of
 /// passwords, and keys. Returns the previous umask.
 pub(crate) fn keep_files_private() -> Mode {
@@ -21,11 +25,12 @@ pub(crate) fn share_files(usual: Mode) {
 /// lower than the number of clients in a small cluster.
 pub(crate) fn raise_open_files() {
     let limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum
+    let wanted = limit.maximum.unwrap_or(OPEN_MAX);
+    if limit.current.is_some_and(|current| current < wanted)
         && let Err(error) = setrlimit(
             Resource::Nofile,
             rustix::process::Rlimit {
-                current: limit.maximum,
+                current: Some(wanted),
                 ..limit
             },
         )
@@ -34,8 +39,16 @@ pub(crate) fn raise_open_files() {
     }
 }
 
-/// The path of the running program, which stays valid after an update has replaced its file.
-/// `None`: the system has no such path.
+/// A path or a name by which this process can start its own program again.
 pub(crate) fn own_program() -> Option<PathBuf> {
-    Some(PathBuf::from("/proc/self/exe")).filter(|path| path.exists())
+    // Only this link still leads to the running version after an upgrade has replaced the file.
+    let link = PathBuf::from("/proc/self/exe");
+    if link.exists() {
+        return Some(link);
+    }
+    // On Linux, `current_exe` needs `/proc` too. The name from the command line remains valid,
+    // because a member changes neither its working directory nor `PATH`.
+    std::env::current_exe()
+        .ok()
+        .or_else(|| std::env::args_os().next().map(PathBuf::from))
 }

@@ -1,6 +1,7 @@
 //! Signals that end the program: SIGTERM, SIGHUP and SIGINT.
 
 use std::future::pending;
+use std::process::Command;
 
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind, signal};
@@ -49,7 +50,13 @@ impl Interrupts {
 
 /// Whether this process ignores SIGHUP. Linux shows the ignored signals as a bit mask.
 fn ignores_hang_up() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let Ok(status) = std::fs::read_to_string("/proc/self/status") else {
+        // A child inherits the setting, so it survives the signal only if this process ignores it.
+        let probe = Command::new("/bin/sh")
+            .args(["-c", "kill -HUP $$"])
+            .status();
+        return probe.is_ok_and(|status| status.success());
+    };
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     ignored
         .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())

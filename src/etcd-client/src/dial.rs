@@ -10,7 +10,7 @@ use http::Uri;
 use hyper_util::rt::TokioIo;
 use tls::{Client, Connector, Policy, ServerName, Trust};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tower_service::Service;
 
@@ -75,7 +75,10 @@ impl Dial {
 
     async fn connect_in_time(self) -> io::Result<Box<dyn Pipe>> {
         let stream: Box<dyn Pipe> = match &self.url.path {
-            Some(path) => Box::new(UnixStream::connect(path).await?),
+            #[cfg(unix)]
+            Some(path) => Box::new(tokio::net::UnixStream::connect(path).await?),
+            #[cfg(not(unix))]
+            Some(_) => return Err(io::Error::other("this system has no Unix sockets")),
             None => {
                 let stream = TcpStream::connect((self.url.host.as_str(), self.url.port)).await?;
                 stream.set_nodelay(true)?;
@@ -95,7 +98,7 @@ impl Dial {
 fn connector(settings: &Tls, protocols: &'static [&'static str]) -> Result<Connector, Error> {
     let trust = match &settings.trusted_ca {
         _ if settings.skip_verify => Trust::AnyServer,
-        Some(path) => Trust::Authorities(path.clone()),
+        Some(path) => Trust::CaCertificates(path.clone()),
         None => Trust::Machine,
     };
     let client = Client {

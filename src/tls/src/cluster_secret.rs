@@ -5,6 +5,7 @@
 //! certificates do not expire: only another secret ends them.
 
 use std::fs;
+#[cfg(unix)]
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -31,6 +32,7 @@ const ED25519_PKCS8: [u8; 16] = [
 ];
 
 /// Bit of a file's mode: all users may read it.
+#[cfg(unix)]
 const READABLE_BY_ALL: u32 = 0o004;
 
 /// A certificate that a member issues itself with the secret of its cluster.
@@ -54,7 +56,7 @@ impl ClusterCertificate {
 
     /// The file with the authorities to trust, PEM.
     #[must_use]
-    pub fn authorities(&self) -> PathBuf {
+    pub fn ca_certificates(&self) -> PathBuf {
         self.folder.join("ca.pem")
     }
 
@@ -66,27 +68,25 @@ impl ClusterCertificate {
     /// A file that cannot be read or written, a secret that is missing or too short, or a host that
     /// is neither a name nor an address.
     pub fn issue(&self) -> Result<(), TlsError> {
-        let trusted = authorities_of(&self.secret)?;
+        let trusted = ca_certificates_of(&self.secret)?;
         make_pair(&self.folder, &self.hosts, |params, key| {
             params.signed_by(key, &trusted[0].issuer)
         })?;
-        let certificates: String = trusted
-            .iter()
-            .map(|authority| authority.certificate.pem())
-            .collect();
-        write(&self.authorities(), certificates.as_bytes(), 0o644)
+        let certificates: String = trusted.iter().map(|ca| ca.certificate.pem()).collect();
+        write(&self.ca_certificates(), certificates.as_bytes(), 0o644)
     }
 }
 
 /// The authority that a secret stands for.
-struct Authority {
+struct Ca {
     certificate: Certificate,
     issuer: Issuer<'static, KeyPair>,
 }
 
 /// The authorities of the secrets in a file, of which there are one or two.
-fn authorities_of(path: &Path) -> Result<Vec<Authority>, TlsError> {
+fn ca_certificates_of(path: &Path) -> Result<Vec<Ca>, TlsError> {
     let failed = |error: std::io::Error| unusable(path, error);
+    #[cfg(unix)]
     if fs::metadata(path).map_err(failed)?.permissions().mode() & READABLE_BY_ALL != 0 {
         tracing::warn!(file = %path.display(), "all users of this machine can read the cluster secret: run chmod o-r");
     }
@@ -105,13 +105,13 @@ fn authorities_of(path: &Path) -> Result<Vec<Authority>, TlsError> {
         );
         return Err(unusable(path, needed));
     }
-    let authorities: Result<_, rcgen::Error> = secrets.into_iter().map(authority).collect();
-    authorities.map_err(|error| unusable(path, error))
+    let ca_certificates: Result<_, rcgen::Error> = secrets.into_iter().map(ca).collect();
+    ca_certificates.map_err(|error| unusable(path, error))
 }
 
 /// Derives the same key and the same name on every member.
-fn authority(secret: &str) -> Result<Authority, rcgen::Error> {
-    let key = authority_key(secret)?;
+fn ca(secret: &str) -> Result<Ca, rcgen::Error> {
+    let key = ca_key(secret)?;
     // With a name for each key, members with different secrets find an unknown authority, not a
     // wrong signature.
     let name: String = key
@@ -126,13 +126,13 @@ fn authority(secret: &str) -> Result<Authority, rcgen::Error> {
         .push(DnType::CommonName, format!("quorate cluster {name}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    Ok(Authority {
+    Ok(Ca {
         certificate: params.self_signed(&key)?,
         issuer: Issuer::new(params, key),
     })
 }
 
-fn authority_key(secret: &str) -> Result<KeyPair, rcgen::Error> {
+fn ca_key(secret: &str) -> Result<KeyPair, rcgen::Error> {
     let extracted = Salt::new(HKDF_SHA256, &[]).extract(secret.as_bytes());
     let mut seed = [0; 32];
     let expanded = extracted
@@ -148,15 +148,15 @@ mod tests {
 
     /// Members of different versions must derive the same key.
     #[test]
-    fn a_secret_gives_the_same_authority_everywhere() {
+    fn a_secret_gives_the_same_ca_everywhere() {
         let secret = "the secret of a cluster in tests";
         let expected = [
             0x01, 0x58, 0xbb, 0x7b, 0x6e, 0xa9, 0x53, 0x00, 0xf8, 0xd7, 0xfe, 0xb5, 0x0c, 0x12,
             0x33, 0xc2, 0x1b, 0x42, 0x69, 0x13, 0x9f, 0x47, 0x8d, 0x23, 0x5b, 0x58, 0x95, 0xcc,
             0x36, 0x9d, 0xd2, 0xcc,
         ];
-        assert_eq!(authority_key(secret).unwrap().public_key_raw(), expected);
-        let [one, another] = [secret, secret].map(|secret| authority(secret).unwrap().certificate);
+        assert_eq!(ca_key(secret).unwrap().public_key_raw(), expected);
+        let [one, another] = [secret, secret].map(|secret| ca(secret).unwrap().certificate);
         assert_eq!(one, another);
     }
 }

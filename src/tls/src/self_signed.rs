@@ -3,6 +3,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
+#[cfg(unix)]
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -86,14 +87,12 @@ pub(crate) fn make_pair(
 }
 
 /// Writes a file, which gets this mode if it is new.
+#[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has modes"))]
 pub(crate) fn write(path: &Path, content: &[u8], mode: u32) -> Result<(), TlsError> {
     let mut options = OpenOptions::new();
-    let opened = options
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(mode)
-        .open(path);
+    #[cfg(unix)]
+    options.mode(mode);
+    let opened = options.write(true).create(true).truncate(true).open(path);
     opened
         .and_then(|mut file| file.write_all(content))
         .map_err(|error| unusable(path, error))

@@ -99,8 +99,10 @@ impl File for RealFile {
         match fallocate(&self.0, FallocateFlags::empty(), 0, bytes) {
             Ok(()) => Ok(()),
             // Some file systems cannot reserve space (NFS, ZFS). Zeros take the same space and read
-            // the same.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.fill_with_zeros(bytes),
+            // the same. The first two codes differ on macOS.
+            Err(error) if [Errno::OPNOTSUPP, Errno::NOTSUP, Errno::NOSYS].contains(&error) => {
+                self.fill_with_zeros(bytes)
+            }
             Err(error) => Err(error.into()),
         }
     }
@@ -114,6 +116,7 @@ impl File for RealFile {
     }
 
     fn fdatasync(&self) -> io::Result<()> {
+        // On macOS, std uses `F_FULLFSYNC`. A plain `fsync` leaves the data in the drive's cache.
         self.0.sync_data()
     }
 }

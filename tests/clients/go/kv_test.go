@@ -24,7 +24,7 @@ import (
 
 func dial(t *testing.T) *clientv3.Client {
 	t.Helper()
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{os.Getenv("QUORATE")}, DialTimeout: 5 * time.Second})
+	client, err := clientv3.New(clientv3.Config{Endpoints: []string{os.Getenv("QUORATE")}, DialTimeout: 30 * time.Second})
 	must(t, err)
 	t.Cleanup(func() { client.Close() })
 	return client

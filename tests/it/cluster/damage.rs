@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
+use rustix::process::Signal;
 
 use super::convert::{prefix_end, prefix_start};
 use super::run::Run;
@@ -41,14 +42,14 @@ async fn k22_a_member_whose_store_is_damaged_gets_that_of_another() {
     let member = (leader + 1) % 3;
     let others = [leader, (leader + 2) % 3];
     run.flood(3_000).await;
-    run.cluster.members[member].signal("TERM");
+    run.cluster.members[member].signal(Signal::TERM);
     run.cluster.members[member].ended().await;
     let mut damaged = 0;
     for table in tables(&run.cluster.members[member].data.join("state")) {
         let mut bytes = fs::read(&table).expect("a table");
         if bytes.len() >= MANY_BLOCKS {
-            let place = bytes.len() / 2;
-            bytes[place] ^= 1;
+            let offset = bytes.len() / 2;
+            bytes[offset] ^= 1;
             fs::write(&table, bytes).expect("a table");
             damaged += 1;
         }
@@ -73,7 +74,7 @@ async fn k22_a_member_whose_store_is_damaged_gets_that_of_another() {
         .for_each(|other| run.cluster.members[*other].kill());
     run.cluster.start_member(member);
     asks(&run, member, 1).await;
-    run.cluster.members[member].signal("TERM");
+    run.cluster.members[member].signal(Signal::TERM);
     assert!(
         run.cluster.members[member].ended().await.success(),
         "told to stop while it asks, it does"
@@ -84,7 +85,7 @@ async fn k22_a_member_whose_store_is_damaged_gets_that_of_another() {
         .iter()
         .for_each(|other| run.cluster.start_member(*other));
     let fetched = async || {
-        (run.cluster.members[member].has_said("fetched the state of a member") > 0).then_some(())
+        (run.cluster.members[member].has_logged("fetched the state of a member") > 0).then_some(())
     };
     run.cluster
         .until("the state of another member", fetched)
@@ -97,9 +98,9 @@ async fn k22_a_member_whose_store_is_damaged_gets_that_of_another() {
 
 /// Waits until a member has requested the state of the others so many times.
 async fn asks(run: &Run, member: usize, times: usize) {
-    let asked = async || {
-        (run.cluster.members[member].has_said("fetching that of another member") >= times)
+    let request = async || {
+        (run.cluster.members[member].has_logged("fetching that of another member") >= times)
             .then_some(())
     };
-    run.cluster.until("a member that asks", asked).await;
+    run.cluster.until("a member that asks", request).await;
 }

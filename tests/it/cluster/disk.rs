@@ -1,7 +1,5 @@
 //! Full disks in a cluster of three.
 
-use std::path::Path;
-
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
 use tonic::Code;
@@ -12,20 +10,14 @@ use super::members::Cluster;
 use super::program::Program;
 use super::run::Run;
 
-/// Mounts a disk for the data of a member that does not run yet.
-fn mount(data: &Path, megabytes: u32) -> SmallDisk {
-    let disk = SmallDisk::mount(data, megabytes);
-    // Some programs refuse a data directory that other users can read.
-    let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
-    std::fs::set_permissions(data, private).expect("a folder of our own");
-    disk
-}
-
 /// K28: a member with a full disk gives up leadership, and the others accept writes. If a second
 /// disk is full too, the cluster refuses only requests that need space.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs root to mount small disks; `make test` runs it"]
-async fn k28_writes_go_on_while_most_members_have_room() {
+#[ignore = "needs user namespaces; `make test` runs it"]
+async fn k28_writes_go_on_while_most_members_have_capacity() {
+    if !SmallDisk::is_supported() {
+        return;
+    }
     if Program::chosen() == Program::Etcd {
         return; // etcd ends in this case.
     }
@@ -33,7 +25,7 @@ async fn k28_writes_go_on_while_most_members_have_room() {
     let disks: Vec<SmallDisk> = cluster
         .members
         .iter()
-        .map(|member| mount(&member.data, 160))
+        .map(|member| SmallDisk::mount(&member.data, 160))
         .collect();
     (0..3).for_each(|number| cluster.start_member(number));
     let first = cluster.leader().await;
@@ -82,12 +74,15 @@ async fn k28_writes_go_on_while_most_members_have_room() {
 /// K28: a member whose log has no space ends, because it cannot keep what it would acknowledge. The
 /// others continue. When there is space again, the member returns with all its data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs root to mount a small disk; `make test` runs it"]
+#[ignore = "needs user namespaces; `make test` runs it"]
 async fn k28_a_member_with_a_full_disk_ends_and_comes_back() {
+    if !SmallDisk::is_supported() {
+        return;
+    }
     let mut cluster = Cluster::prepare(3, 0, &["--snapshot-count", "1000"]).await;
     // Only the log: if the state has no space either, the member may pause before its log is full.
     let data = &cluster.members[1].data;
-    let disk = mount(
+    let mut disk = SmallDisk::mount(
         &if Program::chosen() == Program::Etcd {
             data.clone()
         } else {
@@ -104,7 +99,7 @@ async fn k28_a_member_with_a_full_disk_ends_and_comes_back() {
     disk.empty();
     // The member receives the missing entries quickly. They are in its log before they are in its
     // state.
-    disk.grow(1024);
+    disk.resize(1024);
     run.cluster.start_member(1);
     let leader = run.cluster.leader().await;
     run.caught_up(1, leader).await;
@@ -116,13 +111,16 @@ async fn k28_a_member_with_a_full_disk_ends_and_comes_back() {
 /// K28: a member that cannot flush its state stops accepting entries when its queues are full. The
 /// others continue. When there is space again, the member catches up without a restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs root to mount a small disk; `make test` runs it"]
+#[ignore = "needs user namespaces; `make test` runs it"]
 async fn k28_a_member_whose_state_has_no_space_pauses_and_catches_up() {
+    if !SmallDisk::is_supported() {
+        return;
+    }
     if Program::chosen() == Program::Etcd {
         return; // etcd ends in this case.
     }
     let mut cluster = Cluster::prepare(3, 0, &[]).await;
-    let disk = mount(&cluster.members[1].data, 448);
+    let mut disk = SmallDisk::mount(&cluster.members[1].data, 448);
     (0..3).for_each(|number| cluster.start_member(number));
     cluster.leader().await;
     disk.fill();
@@ -150,7 +148,7 @@ async fn k28_a_member_whose_state_has_no_space_pauses_and_catches_up() {
         .until("the member's status", async || cluster.status(1).await)
         .await;
     assert!(paused.raft_applied_index < 100, "{paused:?}");
-    disk.grow(1024);
+    disk.resize(1024);
     cluster.agree().await;
     assert!(!cluster.members[1].has_ended());
     drop(cluster);

@@ -3,6 +3,7 @@
 
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{PutRequest, RangeRequest, RangeResponse};
+use rustix::process::Signal;
 
 use super::members::Cluster;
 use super::program::Program;
@@ -31,13 +32,13 @@ async fn read(cluster: &Cluster, at: usize, key: &str) -> RangeResponse {
         key: key.to_owned().into(),
         ..RangeRequest::default()
     };
-    let answered = async || {
+    let responded = async || {
         KvClient::new(cluster.channel(at))
             .range(read.clone())
             .await
             .ok()
     };
-    cluster.until("a read", answered).await.into_inner()
+    cluster.until("a read", responded).await.into_inner()
 }
 
 /// The flag can stay in a unit file, because it works only once. The other members join without a
@@ -55,10 +56,10 @@ async fn one_member_goes_on_alone_once_and_only_while_there_is_no_majority() {
     cluster.start_member(0);
     assert!(!cluster.members[0].ended().await.success());
     assert_eq!(
-        cluster.members[0].has_said("the cluster is not lost"),
+        cluster.members[0].has_logged("the cluster is not lost"),
         1,
         "{}",
-        cluster.members[0].said()
+        cluster.members[0].output()
     );
 
     cluster.flags.pop();
@@ -81,7 +82,7 @@ async fn one_member_goes_on_alone_once_and_only_while_there_is_no_majority() {
     cluster.members[0].kill();
     cluster.start_member(0);
     put(&cluster, 0, "after").await;
-    assert_eq!(cluster.members[0].has_said("was obeyed before"), 1);
+    assert_eq!(cluster.members[0].has_logged("was obeyed before"), 1);
     cluster.agree().await;
 }
 
@@ -95,19 +96,19 @@ async fn a_member_that_went_on_alone_stops_when_its_former_cluster_is_back() {
     put(&cluster, 0, "k").await;
     cluster.members[0].kill();
     for number in [1, 2] {
-        cluster.members[number].signal("STOP");
+        cluster.members[number].signal(Signal::STOP);
     }
     cluster.flags.push(FORCE.to_owned());
     cluster.start_member(0);
     put(&cluster, 0, "alone").await;
     for number in [1, 2] {
-        cluster.members[number].signal("CONT");
+        cluster.members[number].signal(Signal::CONT);
     }
     assert!(
         cluster.members[0].ended().await.success(),
         "a service manager must not start it again"
     );
-    assert!(cluster.members[0].has_said("the former cluster of this member is alive") > 0);
+    assert!(cluster.members[0].has_logged("the former cluster of this member is alive") > 0);
 
     cluster.flags.pop();
     std::fs::remove_dir_all(&cluster.members[0].data).expect("a folder of its own");

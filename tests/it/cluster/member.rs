@@ -6,15 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
+use testkit::{TIMEOUT, free_port};
+
 use super::network::Network;
 use super::program::Program;
-use crate::ports::free_port;
-
-/// Time limit for a member's end. It is far longer than necessary.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A member. Its process is killed on drop.
-pub(crate) struct Member {
+pub(crate) struct MemberProcess {
     pub(crate) name: String,
     pub(crate) client_url: String,
     /// The peer URL that the member advertises. It leads to a proxy of the network.
@@ -32,7 +31,7 @@ pub(crate) struct Member {
     process: Option<Child>,
 }
 
-impl Member {
+impl MemberProcess {
     /// Returns a member that does not run yet, with its number in the network and the scheme of its
     /// peer URLs.
     pub(crate) fn new(
@@ -71,7 +70,7 @@ impl Member {
     /// Starts the process, and does not wait until it serves.
     pub(crate) fn start(&mut self, cluster: &str, state: &str, flags: &[String]) -> u32 {
         assert!(self.process.is_none(), "{} runs already", self.name);
-        let said = OpenOptions::new()
+        let output = OpenOptions::new()
             .create(true)
             .append(true)
             .open(&self.log)
@@ -103,10 +102,10 @@ impl Member {
             .args(flags)
             .envs(self.workers.clone())
             .stdin(Stdio::null())
-            .stdout(said.try_clone().expect("one file can be written by two"))
-            .stderr(said)
+            .stdout(output.try_clone().expect("one file can be written by two"))
+            .stderr(output)
             .spawn()
-            .expect("the program starts; etcd is installed by tests/clients/install.sh");
+            .expect("the program starts; `make test` puts etcd on the PATH");
         let pid = process.id();
         self.process = Some(process);
         pid
@@ -123,23 +122,12 @@ impl Member {
         process.wait().expect("a process of our own can be awaited");
     }
 
-    /// Sends a signal by name.
-    pub(crate) fn signal(&self, signal: &str) {
-        let pid = self
-            .process
-            .as_ref()
-            .expect("a running member")
-            .id()
-            .to_string();
-        assert!(
-            Command::new("kill")
-                .args([&format!("-{signal}"), &pid])
-                .status()
-                .expect("kill runs")
-                .success()
-        );
+    /// Sends a signal.
+    pub(crate) fn signal(&self, signal: Signal) {
+        let process = self.process.as_ref().expect("a running member");
+        kill_process(Pid::from_child(process), signal).expect("the process exists");
         // On a busy machine, the other threads go on until the first one has received the signal.
-        while signal == "STOP" && !is_stopped(&pid) {
+        while signal == Signal::STOP && !is_stopped(process.id()) {
             std::thread::yield_now();
         }
     }
@@ -157,7 +145,7 @@ impl Member {
     pub(crate) async fn ended(&mut self) -> ExitStatus {
         let mut process = self.process.take().expect("a running member");
         let mut ticks = tokio::time::interval(Duration::from_millis(5));
-        for _ in 0..PATIENCE.as_millis() / 5 {
+        for _ in 0..TIMEOUT.as_millis() / 5 {
             ticks.tick().await;
             if let Some(status) = process
                 .try_wait()
@@ -168,14 +156,14 @@ impl Member {
         }
         let _ = process.kill();
         panic!(
-            "{} did not end within {PATIENCE:?}:\n{}",
+            "{} did not end within {TIMEOUT:?}:\n{}",
             self.name,
-            self.said()
+            self.output()
         );
     }
 
     /// Returns how often a text is in the member's log, since its first start.
-    pub(crate) fn has_said(&self, what: &str) -> usize {
+    pub(crate) fn has_logged(&self, what: &str) -> usize {
         std::fs::read_to_string(&self.log)
             .unwrap_or_default()
             .matches(what)
@@ -183,14 +171,14 @@ impl Member {
     }
 
     /// Returns the end of the member's log.
-    pub(crate) fn said(&self) -> String {
+    pub(crate) fn output(&self) -> String {
         let log = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         lines[lines.len().saturating_sub(30)..].join("\n")
     }
 }
 
-impl Drop for Member {
+impl Drop for MemberProcess {
     fn drop(&mut self) {
         if let Some(mut process) = self.process.take() {
             let _ = process.kill();
@@ -200,7 +188,7 @@ impl Drop for Member {
 }
 
 /// Whether every thread of a process has stopped.
-fn is_stopped(pid: &str) -> bool {
+fn is_stopped(pid: u32) -> bool {
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("a running process");
     let mut states = threads
         .map(|thread| std::fs::read_to_string(thread.expect("a thread").path().join("stat")));

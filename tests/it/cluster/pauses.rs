@@ -6,36 +6,32 @@ use proto::etcdserverpb::LeaseGrantRequest;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{CampaignRequest, LeaderRequest, ResignRequest};
+use rustix::process::Signal;
+use testkit::checker::history::{Done, Op, Outcome, Request};
 
-use crate::checker::history::{Done, Op, Outcome, Request};
-
-use super::client::{Client, Clock, Habit};
+use super::client::{Client, Clock, Failover};
 use super::http::request;
-use super::members::{CALM, Cluster};
+use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
 use super::run::{Run, gaps, report};
 
 /// K04, K05, K20: a leader that was deposed during a pause acknowledges no renewal, no write and no
 /// read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k04_k20_a_leader_that_was_paused_answers_nothing_stale() {
+async fn k04_k20_a_leader_that_was_paused_serves_nothing_stale() {
     let run = Run::start("leader paused", 3, 0, &[]).await;
     let mut pauses = Vec::new();
     for _ in 0..5 {
         let leader = run.cluster.leader().await;
         let others: Vec<usize> = (0..3).filter(|number| *number != leader).collect();
         pauses.push(run.now());
-        run.cluster.members[leader].signal("STOP");
+        run.cluster.members[leader].signal(Signal::STOP);
         run.cluster.leader_among(&others).await;
         run.progress(50).await;
-        run.cluster.members[leader].signal("CONT");
+        run.cluster.members[leader].signal(Signal::CONT);
         run.progress(50).await;
     }
     let history = run.finish().await;
-    report(
-        "leader paused",
-        gaps(&history, &pauses),
-        Duration::from_secs(10),
-    );
+    report("leader paused", gaps(&history, &pauses));
 }
 
 /// K20, K21: a member without a majority answers no linearizable read and no write.
@@ -53,9 +49,9 @@ async fn k20_a_majority_that_was_paused_goes_on() {
         let paused = (0..3).filter(|number| *number != awake);
         paused
             .clone()
-            .for_each(|number| run.cluster.members[number].signal("STOP"));
+            .for_each(|number| run.cluster.members[number].signal(Signal::STOP));
         run.sleep(Duration::from_millis(2500)).await;
-        paused.for_each(|number| run.cluster.members[number].signal("CONT"));
+        paused.for_each(|number| run.cluster.members[number].signal(Signal::CONT));
         run.progress(50).await;
     }
     run.finish().await;
@@ -66,42 +62,42 @@ async fn k20_a_majority_that_was_paused_goes_on() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wait_that_ends_late_gives_back_no_lock_that_is_held() {
     const WAIT: Duration = Duration::from_secs(6);
-    let cluster = Cluster::start(3, 0, &[CALM]).await;
+    let cluster = Cluster::start(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
     let leader = cluster.leader().await;
     let awake = cluster.members[leader].client_url.clone();
     let sleeper = (leader + 1) % 3;
-    let ask = async |base: &str, method: &str, path: &str, body: &str| {
+    let send = async |base: &str, method: &str, path: &str, body: &str| {
         request(base, method, path, "", body)
             .await
-            .expect("an answer")
+            .expect("a response")
     };
     let mut claims = Vec::new();
     for _ in 0..2 {
-        let opened = ask(&awake, "POST", "/v1/sessions", r#"{"ttl":"60s"}"#).await;
+        let opened = send(&awake, "POST", "/v1/sessions", r#"{"ttl":"60s"}"#).await;
         claims.push(format!(
             "/v1/locks/late/claims/{}",
             opened.body["id"].as_str().expect("an id")
         ));
     }
-    assert_eq!(ask(&awake, "PUT", &claims[0], "").await.status, 201);
+    assert_eq!(send(&awake, "PUT", &claims[0], "").await.status, 201);
     let base = cluster.members[sleeper].client_url.clone();
     let claim = claims[1].clone();
     let first = tokio::spawn(async move {
         request(&base, "PUT", &claim, "", r#"{"wait":"6s"}"#)
             .await
-            .expect("an answer")
+            .expect("a response")
     });
-    let queued = async || (ask(&awake, "GET", &claims[1], "").await.status == 200).then_some(());
+    let queued = async || (send(&awake, "GET", &claims[1], "").await.status == 200).then_some(());
     cluster.until("a place in line", queued).await;
 
-    cluster.members[sleeper].signal("STOP");
-    assert_eq!(ask(&awake, "DELETE", &claims[0], "").await.status, 204);
-    let held = ask(&awake, "PUT", &claims[1], "").await;
+    cluster.members[sleeper].signal(Signal::STOP);
+    assert_eq!(send(&awake, "DELETE", &claims[0], "").await.status, 204);
+    let held = send(&awake, "PUT", &claims[1], "").await;
     assert_eq!(held.status, 200, "{held:?}");
     tokio::time::sleep(WAIT).await;
-    cluster.members[sleeper].signal("CONT");
+    cluster.members[sleeper].signal(Signal::CONT);
     let late = first.await.expect("no panic");
-    let now = ask(&awake, "GET", &claims[1], "").await;
+    let now = send(&awake, "GET", &claims[1], "").await;
     assert_eq!(
         now.body["token"], held.body["token"],
         "the first request was told {late:?}"
@@ -113,8 +109,8 @@ async fn a_wait_that_ends_late_gives_back_no_lock_that_is_held() {
 /// first request. The first member learns of this only after its pause. With v3election, the
 /// repeated request writes nothing that would show it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_was_told_so_elsewhere_goes_on_leading() {
-    let cluster = Cluster::start(3, 0, &[CALM]).await;
+async fn a_leader_that_was_notified_so_elsewhere_goes_on_leading() {
+    let cluster = Cluster::start(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
     let leader = cluster.leader().await;
     let sleeper = (leader + 1) % 3;
     let campaign = |at: usize, lease: i64| {
@@ -143,13 +139,18 @@ async fn a_leader_that_was_told_so_elsewhere_goes_on_leading() {
     }
     let first = campaign(leader, 1).await;
     let waiting = tokio::spawn(campaign(sleeper, 2));
-    let mut client = Client::new(&cluster.client_urls(), leader, Habit::Stays, Clock::new());
+    let mut client = Client::new(
+        &cluster.client_urls(),
+        leader,
+        Failover::Stays,
+        Clock::new(),
+    );
     let mut candidates = async || match client
-        .ask(Request::one(Op::List("post/".into())))
+        .send_request(Request::one(Op::List("post/".into())))
         .await
         .outcome
     {
-        Outcome::Answered(answer) => answer.results,
+        Outcome::Completed(response) => response.results,
         _ => Vec::new(),
     };
     let both = async || {
@@ -157,7 +158,7 @@ async fn a_leader_that_was_told_so_elsewhere_goes_on_leading() {
     };
     cluster.until("two candidates", both).await;
 
-    cluster.members[sleeper].signal("STOP");
+    cluster.members[sleeper].signal(Signal::STOP);
     let resign = ResignRequest {
         leader: Some(first),
     };
@@ -171,8 +172,13 @@ async fn a_leader_that_was_told_so_elsewhere_goes_on_leading() {
         waiting.await.is_err(),
         "a member that sleeps tells nobody that it leads"
     );
-    cluster.members[sleeper].signal("CONT");
-    let mut woken = Client::new(&cluster.client_urls(), sleeper, Habit::Stays, Clock::new());
+    cluster.members[sleeper].signal(Signal::CONT);
+    let mut woken = Client::new(
+        &cluster.client_urls(),
+        sleeper,
+        Failover::Stays,
+        Clock::new(),
+    );
     for round in 0..20 {
         // The member finishes its earlier work before it answers these writes.
         let put = Request::one(Op::Put {
@@ -180,11 +186,15 @@ async fn a_leader_that_was_told_so_elsewhere_goes_on_leading() {
             value: round.to_string(),
             lease: 0,
         });
-        let answered = async || {
-            matches!(woken.ask(put.clone()).await.outcome, Outcome::Answered(_)).then_some(())
+        let responded = async || {
+            matches!(
+                woken.send_request(put.clone()).await.outcome,
+                Outcome::Completed(_)
+            )
+            .then_some(())
         };
         cluster
-            .until("a write at the member that slept", answered)
+            .until("a write at the member that slept", responded)
             .await;
     }
     let who = LeaderRequest {

@@ -7,22 +7,27 @@ use proto::etcdserverpb::{
     MemberAddRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest, WatchCreateRequest,
     WatchRequest,
 };
+use rustix::process::Signal;
 use tokio_stream::StreamExt;
 use tonic::{Code, Request, Response, Status};
 
-use super::members::{CALM, Cluster};
+use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
 use super::network::Condition;
 use super::program::Program;
 
 #[track_caller]
-fn assert_refused<T: std::fmt::Debug>(answer: Result<Response<T>, Status>, code: Code, text: &str) {
-    let status = answer.expect_err("a refusal");
+fn assert_refused<T: std::fmt::Debug>(
+    response: Result<Response<T>, Status>,
+    code: Code,
+    text: &str,
+) {
+    let status = response.expect_err("a refusal");
     assert_eq!((status.code(), status.message()), (code, text));
 }
 
 #[tokio::test]
 async fn members_refuse_in_etcds_words() {
-    let mut cluster = Cluster::start(3, 1, &[CALM]).await;
+    let mut cluster = Cluster::start(3, 1, &[LONG_ELECTION_TIMEOUT]).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
     let status = cluster
@@ -46,7 +51,7 @@ async fn members_refuse_in_etcds_words() {
         .await
         .expect("a learner")
         .into_inner();
-    let id = added.member.expect("it is in the answer").id;
+    let id = added.member.expect("it is in the response").id;
     cluster.join_member(3, &[0, 1, 2]);
     let is_learner = async || {
         cluster
@@ -92,7 +97,7 @@ async fn members_refuse_in_etcds_words() {
 
 #[tokio::test]
 async fn no_voter_is_added_while_another_is_out_of_touch() {
-    let cluster = Cluster::start(3, 0, &[CALM]).await;
+    let cluster = Cluster::start(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
     let leader = cluster.leader().await;
     cluster.network.around((leader + 1) % 3, Condition::Cut);
     let misses_one = async || {
@@ -100,7 +105,7 @@ async fn no_voter_is_added_while_another_is_out_of_touch() {
         known["members"]
             .as_array()?
             .iter()
-            .any(|member| member["answers"] == false)
+            .any(|member| member["reachable"] == false)
             .then_some(())
     };
     cluster
@@ -117,7 +122,7 @@ async fn no_voter_is_added_while_another_is_out_of_touch() {
 /// The outcome is known only after the old leader has learned of the next one, whose log differs.
 #[tokio::test]
 async fn a_write_that_its_leader_could_not_keep_is_refused_in_etcds_words() {
-    let cluster = Cluster::start(3, 0, &[CALM]).await;
+    let cluster = Cluster::start(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
     let put = |key: &str| PutRequest {
         key: key.to_owned().into(),
         ..Default::default()
@@ -144,8 +149,8 @@ async fn a_write_that_its_leader_could_not_keep_is_refused_in_etcds_words() {
 /// If a leader transferred its leadership to a paused member, the cluster would have no leader
 /// (openraft #2088).
 #[tokio::test]
-async fn the_leadership_goes_to_nobody_who_does_not_answer() {
-    let cluster = Cluster::start(3, 0, &[CALM]).await;
+async fn the_leadership_goes_to_nobody_who_does_not_respond() {
+    let cluster = Cluster::start(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
     let leader = cluster.leader().await;
     // A leader without recent answers reports no leader.
     let says = async |member: usize| {
@@ -159,7 +164,7 @@ async fn the_leadership_goes_to_nobody_who_does_not_answer() {
     let target = (leader + 1) % 3;
     let target_id = status(target).await.header.expect("a header").member_id;
     // The leader had contact with the target a moment ago.
-    cluster.members[target].signal("STOP");
+    cluster.members[target].signal(Signal::STOP);
     let moved = cluster
         .maintenance(leader)
         .move_leader(MoveLeaderRequest { target_id })
@@ -174,7 +179,7 @@ async fn the_leadership_goes_to_nobody_who_does_not_answer() {
         (after.leader, after.raft_term),
         (before.leader, before.raft_term)
     );
-    cluster.members[target].signal("CONT");
+    cluster.members[target].signal(Signal::CONT);
     cluster.hand_over(target).await;
 }
 
@@ -183,7 +188,7 @@ async fn the_leadership_goes_to_nobody_who_does_not_answer() {
 /// example after a start of all members, the watch waits for the leader.
 #[tokio::test]
 async fn a_watch_that_needs_a_leader_ends_without_one_and_waits_for_the_next() {
-    let mut cluster = Cluster::start(3, 0, &[CALM]).await;
+    let mut cluster = Cluster::start(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
     let knows = async || cluster.status(0).await.filter(|status| status.leader != 0);
     cluster.until("a member that knows its leader", knows).await;
     let create = WatchCreateRequest {
@@ -211,8 +216,8 @@ async fn a_watch_that_needs_a_leader_ends_without_one_and_waits_for_the_next() {
             watch
                 .message()
                 .await
-                .expect("an answer")
-                .expect("an answer")
+                .expect("a response")
+                .expect("a response")
                 .created
         );
         watch
@@ -224,15 +229,15 @@ async fn a_watch_that_needs_a_leader_ends_without_one_and_waits_for_the_next() {
     let is_quorate = Program::chosen() == Program::Quorate;
     // A restarted member has its membership. It is not ready without a majority.
     let lines = ["serving clients before", "ready to serve client requests"];
-    let [served, was_ready] = lines.map(|line| cluster.members[1].has_said(line));
+    let [served, was_ready] = lines.map(|line| cluster.members[1].has_logged(line));
     cluster.network.around(1, Condition::Cut);
     cluster.start_member(1);
     if is_quorate {
-        let serves = async || (cluster.members[1].has_said(lines[0]) > served).then_some(());
+        let serves = async || (cluster.members[1].has_logged(lines[0]) > served).then_some(());
         cluster
             .until("a member that serves what it can", serves)
             .await;
-        assert_eq!(cluster.members[1].has_said(lines[1]), was_ready);
+        assert_eq!(cluster.members[1].has_logged(lines[1]), was_ready);
     }
     let status = with.message().await.expect_err("there is no leader");
     assert_eq!(
@@ -289,6 +294,8 @@ async fn members_that_cannot_be_admitted_wait_and_the_leader_says_why() {
         assert!(refusal.contains(&reason), "{refusal}");
     }
     assert!(!cluster.members[3].has_ended() && !cluster.members[4].has_ended());
-    let known = cluster.known(0).await.expect("an answer");
+    let known = cluster
+        .until("the list of members", async || cluster.known(0).await)
+        .await;
     assert_eq!(known["members"].as_array().map(Vec::len), Some(3));
 }

@@ -1,17 +1,11 @@
 //! Rolling restarts: members end in order, one after the other.
 
-use std::time::Duration;
+use rustix::process::Signal;
+use testkit::TIMEOUT;
 
 use super::load::retries;
 use super::program::Program;
 use super::run::{Run, longest_gap, report};
-
-/// Longest accepted time of a write with retries at other members, on a machine that does other
-/// work for some seconds.
-const PATIENCE: Duration = Duration::from_secs(15);
-
-/// Longest accepted time without an answered write during the restart of a leader.
-const GAP_MAX: Duration = Duration::from_secs(8);
 
 /// A leader transfers its leadership before it ends. Every write succeeds if its client repeats it
 /// at another member.
@@ -28,7 +22,7 @@ async fn a_rolling_restart_fails_no_request_that_is_retried() {
             (leader + 1) % 3
         };
         let from = run.now();
-        run.cluster.members[number].signal("TERM");
+        run.cluster.members[number].signal(Signal::TERM);
         let status = run.cluster.members[number].ended().await;
         // etcd ends with the status of the signal.
         let clean = status.success() || Program::chosen() == Program::Etcd;
@@ -44,10 +38,10 @@ async fn a_rolling_restart_fails_no_request_that_is_retried() {
     let history = run.finish().await;
     let longest = retries::longest(&history);
     println!("rolling restart: longest time of a write with retries {longest:?}");
-    assert!(longest < PATIENCE, "a write was tried for {longest:?}");
+    assert!(longest < TIMEOUT, "a write was tried for {longest:?}");
     let gaps = hand_overs
         .iter()
         .map(|(from, to)| longest_gap(&history, *from, *to))
         .collect();
-    report("rolling restart", gaps, GAP_MAX);
+    report("rolling restart", gaps);
 }

@@ -4,14 +4,14 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use super::member::Member;
-use super::members::{CALM, Cluster};
+use super::member::MemberProcess;
+use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
 
 /// Runs etcdctl, which must succeed. Returns its output.
 async fn etcdctl(endpoints: &[String], arguments: &[&str]) -> String {
     try_etcdctl(endpoints, arguments)
         .await
-        .unwrap_or_else(|said| panic!("etcdctl {} said {said}", arguments.join(" ")))
+        .unwrap_or_else(|output| panic!("etcdctl {} said {output}", arguments.join(" ")))
 }
 
 /// Runs etcdctl. Returns its output, as an error if it failed.
@@ -29,7 +29,7 @@ async fn try_etcdctl(endpoints: &[String], arguments: &[&str]) -> Result<String,
     let run = move || {
         command
             .output()
-            .expect("etcdctl is installed by tests/clients/install.sh")
+            .expect("`make test` puts etcdctl on the PATH")
     };
     let output = tokio::task::spawn_blocking(run)
         .await
@@ -44,17 +44,17 @@ async fn try_etcdctl(endpoints: &[String], arguments: &[&str]) -> Result<String,
 }
 
 /// Runs etcdctl for a change of the membership. Returns none if the cluster refuses it for a
-/// moment. If the answer to an earlier attempt was lost, the error has the text `done`.
+/// moment. If the response to an earlier attempt was lost, the error has the text `done`.
 async fn changed(endpoints: &[String], arguments: &[&str], done: &str) -> Option<String> {
     match try_etcdctl(endpoints, arguments).await {
-        Ok(said) => Some(said),
-        Err(said) => said.trim_end().ends_with(done).then_some(said),
+        Ok(output) => Some(output),
+        Err(output) => output.trim_end().ends_with(done).then_some(output),
     }
 }
 
 /// Returns a member's id in the format of etcdctl. It comes from the list of the first three
 /// members, because a learner refuses to list members.
-async fn id_of(cluster: &Cluster, member: &Member) -> String {
+async fn id_of(cluster: &Cluster, member: &MemberProcess) -> String {
     let list = etcdctl(&cluster.client_urls()[..3], &["member", "list"]).await;
     let line = list
         .lines()
@@ -64,9 +64,9 @@ async fn id_of(cluster: &Cluster, member: &Member) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Debian's etcd-client; `make test` runs it"]
+#[ignore = "needs etcdctl; `make test` runs it"]
 async fn etcdctl_administers_a_cluster() {
-    let mut cluster = Cluster::start(3, 1, &[CALM]).await;
+    let mut cluster = Cluster::start(3, 1, &[LONG_ELECTION_TIMEOUT]).await;
     let all = cluster.client_urls()[..3].to_vec();
     assert_eq!(etcdctl(&all, &["put", "k", "v"]).await, "OK\n");
     // Members may learn of a change at slightly different times.
@@ -79,15 +79,15 @@ async fn etcdctl_administers_a_cluster() {
         .await;
     // This does not use --cluster, because then etcdctl uses the listed addresses with their
     // scheme.
-    let alike = async |question: &str, answer: &str| {
-        let said = etcdctl(&all, &["endpoint", question, "--write-out", "json"]).await;
-        let said: Value = serde_json::from_str(&said).expect("JSON");
-        let answers: Vec<u64> = said
+    let alike = async |request: &str, response: &str| {
+        let output = etcdctl(&all, &["endpoint", request, "--write-out", "json"]).await;
+        let output: Value = serde_json::from_str(&output).expect("JSON");
+        let responses: Vec<u64> = output
             .as_array()?
             .iter()
-            .filter_map(|one| one.pointer(answer)?.as_u64())
+            .filter_map(|one| one.pointer(response)?.as_u64())
             .collect();
-        (answers.len() == 3 && answers.iter().all(|one| *one == answers[0])).then_some(())
+        (responses.len() == 3 && responses.iter().all(|one| *one == responses[0])).then_some(())
     };
     cluster
         .until("a leader that all know", async || {

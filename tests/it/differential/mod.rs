@@ -1,5 +1,5 @@
-//! Runs the same requests on etcd and on Quorate, and compares all fields of the answers, with the
-//! error texts. The releases of etcd are 3.4.23, 3.5.1 and, on machines with Go, 3.6.14.
+//! Runs the same requests on etcd and on Quorate, and compares all fields of the responses, with
+//! the error texts. The releases of etcd are 3.4.23, 3.5.1 and, on machines with Go, 3.6.14.
 //!
 //! First come edge cases with names, then a long random program over a few keys, then watches of
 //! the whole history. Quorate follows etcd 3.6. If that differs from an older release by design,
@@ -47,14 +47,14 @@ const KNOWN_DIFFERENCES: &[(&[Release], &str, &str)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4 and 3.5; `make test` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test` runs it"]
 async fn answers_are_etcds() {
     for release in Release::installed() {
-        answers_are_etcds_of(release).await;
+        responses_are_etcds_of(release).await;
     }
 }
 
-async fn answers_are_etcds_of(release: Release) {
+async fn responses_are_etcds_of(release: Release) {
     let (folder, data) = fresh();
     let etcd = Etcd::start_release(release, &folder.path().join("etcd"));
     let server = Server::start(&data, &[]);
@@ -67,7 +67,7 @@ async fn answers_are_etcds_of(release: Release) {
         let expected = theirs.run(&step).await;
         let got = ours.run(&step).await;
         // If a transaction has several errors, releases before 3.6 may return another one.
-        let is_refused = |answer: &str| !answer.starts_with("TxnResponse");
+        let is_refused = |response: &str| !response.starts_with("TxnResponse");
         if release == Release::V3_6
             || !(matches!(step, Step::Txn(_)) && is_refused(&expected) && is_refused(&got))
         {
@@ -128,7 +128,7 @@ async fn unexpected(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4 and 3.5; `make test` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test` runs it"]
 async fn who_may_do_what_is_etcds() {
     let mut wrong = Vec::new();
     for release in Release::installed() {
@@ -161,7 +161,7 @@ async fn who_may_do_what_is_etcds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4 and 3.5; `make test` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test` runs it"]
 async fn progress_of_watches_is_etcds() {
     let often = "--experimental-watch-progress-notify-interval=100ms";
     let mut wrong = Vec::new();
@@ -183,8 +183,8 @@ async fn progress_of_watches_is_etcds() {
                 .await;
         }
         for (name, script) in progress::SCRIPTS {
-            let expected = progress::told(&mut theirs, script).await;
-            let got = progress::told(&mut ours, script).await;
+            let expected = progress::notifications(&mut theirs, script).await;
+            let got = progress::notifications(&mut ours, script).await;
             let mut known = progress::KNOWN_DIFFERENCES.iter();
             let is_known =
                 known.any(|(releases, case, _)| releases.contains(&release) && case == name);
@@ -209,7 +209,7 @@ async fn progress_of_watches_is_etcds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4 and 3.5; `make test` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test` runs it"]
 async fn locks_and_elections_are_etcds() {
     for release in Release::installed() {
         locks_and_elections_are_etcds_of(release).await;
@@ -227,7 +227,7 @@ async fn locks_and_elections_are_etcds_of(release: Release) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4 and 3.5; `make test` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test` runs it"]
 async fn the_json_of_both_gateways_is_the_same() {
     for release in Release::installed() {
         the_json_of_both_gateways_is_the_same_of(release).await;
@@ -248,8 +248,8 @@ async fn the_json_of_both_gateways_is_the_same_of(release: Release) {
         if release == Release::V3_6 && *body == "null" {
             continue;
         }
-        let expected = gateway::answer(&etcd.url, path, body, release).await;
-        let got = gateway::answer(&server.url, path, body, release).await;
+        let expected = gateway::response_text(&etcd.url, path, body, release).await;
+        let got = gateway::response_text(&server.url, path, body, release).await;
         if expected != got {
             wrong.push(format!(
                 "{path} {body}\n  etcd    {expected}\n  quorate {got}"

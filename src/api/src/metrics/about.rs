@@ -64,18 +64,16 @@ impl Collector for ProcessCollector {
                 gauge(&mut encoder, "process_start_time_seconds", help, started_at)?;
             }
         }
-        if let Some(bytes) = process::virtual_bytes_max() {
-            #[expect(
-                clippy::cast_precision_loss,
-                reason = "other clients write a floating-point number too"
-            )]
-            gauge(
-                &mut encoder,
-                "process_virtual_memory_max_bytes",
-                "Limit of the address space in bytes.",
-                bytes as f64,
-            )?;
-        }
+        #[expect(
+            clippy::cast_precision_loss,
+            reason = "other clients write a floating-point number too"
+        )]
+        gauge(
+            &mut encoder,
+            "process_virtual_memory_max_bytes",
+            "Limit of the address space in bytes.",
+            process::virtual_bytes_max() as f64,
+        )?;
         let files = process::open_files().map(signed);
         let files_max = process::open_files_max().map(signed);
         for (name, help, value) in [

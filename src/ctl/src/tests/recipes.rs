@@ -3,21 +3,18 @@
 
 use std::time::Duration;
 
-use api::{Options, Server};
 use etcd_client::http::Method;
 use etcd_client::{Client, Config};
-use node::Node;
 use serde_json::{Value, json};
-use tokio::sync::watch as latest;
+use testkit_member::Member;
 use tokio::time::sleep;
 
-use super::check::{member, serve};
 use crate::context::Context;
-use crate::flags::{Ctl, Turn, commands};
+use crate::flags::{ClaimFlags, Ctl, commands};
 use crate::namespace::Namespace;
 use crate::recipes::configuration::{clients, releases};
 use crate::recipes::draft::{changes, value_of};
-use crate::recipes::follow::give;
+use crate::recipes::follow::pipe_to_command;
 use crate::recipes::resource::lines;
 use crate::recipes::rest::{Document, call};
 use crate::recipes::rollout;
@@ -31,7 +28,7 @@ fn context(config: &Config, namespace: Option<Namespace>) -> Context {
         config: config.clone(),
         out: Printer::new("simple", false).unwrap(),
         namespace,
-        turn: Turn::default(),
+        claim_flags: ClaimFlags::default(),
     }
 }
 
@@ -43,17 +40,17 @@ async fn run(config: &Config, line: &str) -> Result<(), u8> {
     let Ctl {
         command,
         namespace,
-        turn,
+        claim_flags,
         ..
     } = Ctl::of(&matches).unwrap();
     let context = Context {
-        turn,
+        claim_flags,
         ..context(config, namespace)
     };
     dispatch(context, command).await.map_err(|exit| exit.code)
 }
 
-async fn ask(config: &Config, method: Method, path: &str, body: Value) -> Value {
+async fn send_request(config: &Config, method: Method, path: &str, body: Value) -> Value {
     call(
         &context(config, None),
         method,
@@ -66,7 +63,7 @@ async fn ask(config: &Config, method: Method, path: &str, body: Value) -> Value 
 
 /// Returns the version of the newest release.
 async fn newest(config: &Config) -> Value {
-    ask(
+    send_request(
         config,
         Method::GET,
         "configs/shop/prod/releases",
@@ -78,18 +75,14 @@ async fn newest(config: &Config) -> Value {
 
 #[tokio::test]
 async fn an_operator_breaks_locks_and_follows_rollouts() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start(member(folder.path())).await.unwrap();
-    node.announced().await;
-    let (stop, stopping) = latest::channel(false);
-    let server = Server::new(node.handle(), Options::default(), rest::router);
-    let config = Config::at([serve(&server, None, stopping).await.to_string()]);
+    let member = Member::start().await;
+    let config = Config::at([member.address.to_string()]);
 
     let listed = json!([{"kind": "locks", "name": "a", "state": {"holder": {"name": "b", "meta": null}, "waiting": 1}}]);
     assert_eq!(lines(&listed), "locks, a, holder (name b), waiting 1\n");
 
     let claim = || {
-        ask(
+        send_request(
             &config,
             Method::POST,
             "locks/a%2Fb/claims",
@@ -110,7 +103,7 @@ async fn an_operator_breaks_locks_and_follows_rollouts() {
     );
     claim().await;
 
-    ask(
+    send_request(
         &config,
         Method::PATCH,
         "configs/shop/prod/draft",
@@ -151,9 +144,9 @@ async fn an_operator_breaks_locks_and_follows_rollouts() {
         run(&config, "quorate config discard shop/prod").await,
         Ok(())
     );
-    let draft = ask(&config, Method::GET, "configs/shop/prod/draft", Value::Null).await;
+    let draft = send_request(&config, Method::GET, "configs/shop/prod/draft", Value::Null).await;
     assert_eq!(draft["changes"], json!([]));
-    let live = ask(
+    let live = send_request(
         &config,
         Method::GET,
         "configs/shop/prod?view=values",
@@ -175,13 +168,13 @@ async fn an_operator_breaks_locks_and_follows_rollouts() {
     );
 
     Box::pin(roll_out(&config)).await;
-    stop.send_replace(true);
-    node.stop().await.unwrap();
+    member.stop().await;
 }
 
 /// Publishes releases in steps, after the first release, whose item `a` is 1.
 async fn roll_out(config: &Config) {
-    let session = ask(config, Method::POST, "sessions", json!({"ttl": "10m"})).await["id"].clone();
+    let session =
+        send_request(config, Method::POST, "sessions", json!({"ttl": "10m"})).await["id"].clone();
     for (version, status, expected) in [(2, "applied", Ok(())), (3, "failed", Err(1))] {
         assert_eq!(
             run(config, &format!("quorate config set shop/prod a={version}")).await,
@@ -193,7 +186,7 @@ async fn roll_out(config: &Config) {
                 sleep(Duration::from_millis(20)).await;
             }
             let report = json!({"session": session, "version": version, "status": status});
-            ask(
+            send_request(
                 config,
                 Method::PUT,
                 "configs/shop/prod/clients/web-1",
@@ -231,7 +224,7 @@ async fn roll_out(config: &Config) {
     );
     let report =
         json!({"session": session, "version": 4, "status": "applied", "labels": {"zone": "a"}});
-    ask(
+    send_request(
         config,
         Method::PUT,
         "configs/shop/prod/clients/web-1",
@@ -253,7 +246,7 @@ async fn roll_out(config: &Config) {
         Ok(())
     );
     let value = async || {
-        ask(
+        send_request(
             config,
             Method::GET,
             "configs/shop/prod?view=values",
@@ -404,7 +397,7 @@ fn a_step_is_a_percentage_or_a_label() {
 async fn a_failed_command_reports_its_last_lines() {
     let give = async |script: &str| {
         let command = ["sh", "-c", script].map(str::to_owned);
-        give(&json!({}), &command)
+        pipe_to_command(&json!({}), &command)
             .await
             .map_err(|error| error.to_string())
     };
@@ -424,9 +417,6 @@ async fn a_failed_command_reports_its_last_lines() {
         format!("sh: exit status: 1: {pid} broken"),
         "a background process does not delay the report"
     );
-    let ended = std::process::Command::new("kill")
-        .arg(pid)
-        .status()
-        .unwrap();
-    assert!(ended.success());
+    let pid = rustix::process::Pid::from_raw(pid.parse().unwrap()).unwrap();
+    rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
 }

@@ -16,16 +16,16 @@ use std::time::Duration;
 
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, watch_request::RequestUnion};
+use rustix::process::Signal;
+use testkit::checker::history::{
+    Delivery, Done, History, Hold, Op, Outcome, Request, Revision, WatchRecord,
+};
+use testkit::checker::locks;
+use testkit::checker::log::Log;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::checker::history::{
-    Delivery, Done, History, Hold, Op, Outcome, Request, Revision, WatchRecord,
-};
-use crate::checker::locks;
-use crate::checker::log::Log;
-
-use super::client::{Client, Clock, Habit};
+use super::client::{Client, Clock, Failover};
 use super::convert::{event, prefix_end, prefix_start};
 use super::members::Cluster;
 use contender::Contender;
@@ -45,11 +45,11 @@ const EACH: usize = 2;
 
 /// Time limit until each sort of contender has held the lock. It is far longer than the leases of
 /// dead contenders.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A sort of client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Sort {
+enum ClientKind {
     Rest,
     V3Lock,
     Etcdctl,
@@ -62,24 +62,24 @@ struct Contest {
     clock: Clock,
     programs: Programs,
     /// The past holders, in order.
-    held: watch::Sender<Vec<Sort>>,
+    held: watch::Sender<Vec<ClientKind>>,
     /// The next holder of each of these sorts dies.
-    doomed: watch::Sender<BTreeSet<Sort>>,
+    victim: watch::Sender<BTreeSet<ClientKind>>,
     over: watch::Sender<bool>,
 }
 
 impl Contest {
     /// Waits until the holders from now on satisfy `enough`.
-    async fn until(&self, cluster: &Cluster, what: &str, enough: impl Fn(&[Sort]) -> bool) {
+    async fn until(&self, cluster: &Cluster, what: &str, enough: impl Fn(&[ClientKind]) -> bool) {
         let mut held = self.held.subscribe();
         let before = held.borrow().len();
         let since =
-            tokio::time::timeout(PATIENCE, held.wait_for(|held| enough(&held[before..]))).await;
+            tokio::time::timeout(TIMEOUT, held.wait_for(|held| enough(&held[before..]))).await;
         if since.is_err() {
             let seen = self.held.borrow()[before..].to_vec();
             panic!(
-                "{what}: within {PATIENCE:?} only {seen:?} held\n{}",
-                cluster.said()
+                "{what}: within {TIMEOUT:?} only {seen:?} held\n{}",
+                cluster.output()
             );
         }
     }
@@ -102,6 +102,7 @@ impl Contest {
 
 /// K03: a lock has only one holder at a time, with all sorts of clients.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcdctl and Go; `make test` runs it"]
 async fn k03_one_lock_has_one_holder_whoever_asks_and_whatever_fails() {
     let programs = Programs::find();
     let mut cluster = Cluster::start(3, 0, &[]).await;
@@ -110,7 +111,7 @@ async fn k03_one_lock_has_one_holder_whoever_asks_and_whatever_fails() {
         clock: Clock::new(),
         programs,
         held: watch::Sender::default(),
-        doomed: watch::Sender::default(),
+        victim: watch::Sender::default(),
         over: watch::Sender::new(false),
     });
     let mut contenders = JoinSet::new();
@@ -131,10 +132,10 @@ async fn k03_one_lock_has_one_holder_whoever_asks_and_whatever_fails() {
     cluster.start_member(leader);
 
     let (leader, others) = leader_and_others(&cluster).await;
-    cluster.members[leader].signal("STOP");
+    cluster.members[leader].signal(Signal::STOP);
     cluster.leader_among(&others).await;
     contest.goes_on(&cluster, "leader paused").await;
-    cluster.members[leader].signal("CONT");
+    cluster.members[leader].signal(Signal::CONT);
     contest.all_have_held(&cluster, "leader awake").await;
 
     let (leader, others) = leader_and_others(&cluster).await;
@@ -147,30 +148,30 @@ async fn k03_one_lock_has_one_holder_whoever_asks_and_whatever_fails() {
     contest.all_have_held(&cluster, "leader back").await;
 
     contest
-        .doomed
+        .victim
         .send_replace(contest.programs.sorts().into_iter().collect());
     contest
         .all_have_held(&cluster, "each sort's next holder dies")
         .await;
     contest.all_have_held(&cluster, "holders dead").await;
-    assert!(contest.doomed.borrow().is_empty());
+    assert!(contest.victim.borrow().is_empty());
 
     contest.over.send_replace(true);
     let holds: Vec<Hold> = contenders.join_all().await.into_iter().flatten().collect();
-    let mut client = Client::new(&contest.urls, 0, Habit::Roams, contest.clock);
+    let mut client = Client::new(&contest.urls, 0, Failover::NextMember, contest.clock);
     let nobody = Request::one(Op::List(CLAIMS.into()));
     cluster
         .until("a free lock", async || {
-            match client.ask(nobody.clone()).await.outcome {
-                Outcome::Answered(answer) => {
-                    (answer.results == [Done::Listed(Vec::new())]).then_some(())
+            match client.send_request(nobody.clone()).await.outcome {
+                Outcome::Completed(response) => {
+                    (response.results == [Done::Listed(Vec::new())]).then_some(())
                 }
                 Outcome::Refused | Outcome::Unknown => None,
             }
         })
         .await;
     cluster.agree().await;
-    judge(
+    check(
         &contest,
         holds,
         everything(&cluster, client, contest.clock).await,
@@ -183,7 +184,7 @@ async fn leader_and_others(cluster: &Cluster) -> (usize, Vec<usize>) {
 }
 
 /// Compares the holds of the contenders with the log, and prints a summary.
-fn judge(contest: &Contest, holds: Vec<Hold>, watched: WatchRecord) {
+fn check(contest: &Contest, holds: Vec<Hold>, watched: WatchRecord) {
     let (log, mut violations) = Log::of(&[watched]);
     let history = History {
         holds,
@@ -197,7 +198,7 @@ fn judge(contest: &Contest, holds: Vec<Hold>, watched: WatchRecord) {
         .filter(|event| event.key == GUARDED)
         .count();
     let held = contest.held.borrow();
-    let count = |sort: &Sort| held.iter().filter(|held| *held == sort).count();
+    let count = |sort: &ClientKind| held.iter().filter(|held| *held == sort).count();
     let counts: Vec<_> = contest
         .programs
         .sorts()
@@ -209,7 +210,7 @@ fn judge(contest: &Contest, holds: Vec<Hold>, watched: WatchRecord) {
         writes >= held.len(),
         "each holder has written at least once"
     );
-    let said: Vec<String> = violations
+    let output: Vec<String> = violations
         .iter()
         .take(20)
         .map(ToString::to_string)
@@ -218,7 +219,7 @@ fn judge(contest: &Contest, holds: Vec<Hold>, watched: WatchRecord) {
         violations.is_empty(),
         "{} violations:\n{}",
         violations.len(),
-        said.join("\n")
+        output.join("\n")
     );
 }
 
@@ -232,8 +233,8 @@ async fn everything(cluster: &Cluster, mut client: Client, clock: Clock) -> Watc
     });
     let end: Revision = cluster
         .until("an end", async || {
-            match client.ask(end.clone()).await.outcome {
-                Outcome::Answered(answer) => Some(answer.revision),
+            match client.send_request(end.clone()).await.outcome {
+                Outcome::Completed(response) => Some(response.revision),
                 Outcome::Refused | Outcome::Unknown => None,
             }
         })

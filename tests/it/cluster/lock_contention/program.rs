@@ -6,19 +6,21 @@ use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::{CLAIMS, LOCK, Sort};
+use super::{CLAIMS, ClientKind, LOCK};
 use crate::cluster::program::Program;
+use crate::prerequisites::is_available;
 
 /// Time limit for a program to get the lock, and to end. After it, the program is killed. A program
 /// that watches the lock at a paused member detects that only after 16 seconds, and keeps its place
 /// until then.
-const PATIENCE: Duration = Duration::from_secs(6);
+const TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The programs on this machine.
 pub(super) struct Programs {
-    sorts: Vec<Sort>,
+    sorts: Vec<ClientKind>,
     /// Folder with the compiled contender in Go.
     built: TempDir,
 }
@@ -27,39 +29,35 @@ impl Programs {
     /// Finds etcdctl, and compiles the contender in Go. Prints which of them is missing.
     pub(super) fn find() -> Self {
         let built = tempfile::tempdir().expect("a temporary folder");
-        let mut sorts = vec![Sort::V3Lock];
+        let mut sorts = vec![ClientKind::V3Lock];
         if Program::chosen() == Program::Quorate {
-            sorts.push(Sort::Rest);
+            sorts.push(ClientKind::Rest);
         }
-        let mut etcdctl = Command::new("etcdctl");
-        etcdctl.env("ETCDCTL_API", "3").arg("version");
-        let mut go = Command::new("go");
-        go.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/go"));
-        go.args(["build", "-o"])
-            .arg(built.path().join("contender"))
-            .arg("./contender");
-        for (sort, command) in [(Sort::Etcdctl, &mut etcdctl), (Sort::Go, &mut go)] {
-            match command.output() {
-                Ok(output) if output.status.success() => sorts.push(sort),
-                Ok(output) => println!(
-                    "{sort:?} does not take part: {}",
-                    String::from_utf8_lossy(&output.stderr)
-                ),
-                Err(missing) => println!("{sort:?} does not take part: {missing}"),
-            }
+        if is_available(&["etcdctl", "version"], "run `make tools`") {
+            sorts.push(ClientKind::Etcdctl);
+        }
+        if is_available(&["go", "version"], "install Go") {
+            let status = Command::new("go")
+                .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/go"))
+                .args(["build", "-buildvcs=false", "-o"])
+                .arg(built.path().join("contender"))
+                .arg("./contender")
+                .status();
+            assert!(status.expect("go runs").success(), "the contender compiles");
+            sorts.push(ClientKind::Go);
         }
         Self { sorts, built }
     }
 
     /// Returns the available sorts of contenders.
-    pub(super) fn sorts(&self) -> Vec<Sort> {
+    pub(super) fn sorts(&self) -> Vec<ClientKind> {
         self.sorts.clone()
     }
 
     /// Returns the command that starts a contender of this sort.
-    pub(super) fn command(&self, sort: Sort, urls: &[String]) -> Command {
+    pub(super) fn command(&self, sort: ClientKind, urls: &[String]) -> Command {
         let endpoints = urls.join(",");
-        if sort == Sort::Etcdctl {
+        if sort == ClientKind::Etcdctl {
             let mut etcdctl = Command::new("etcdctl");
             etcdctl.env("ETCDCTL_API", "3").args([
                 "--endpoints",
@@ -89,16 +87,9 @@ impl Drop for Process {
 impl Process {
     /// Interrupts the program, which then releases its claim, and waits for its end.
     async fn interrupt(mut self) {
-        let pid = self.0.id().to_string();
-        assert!(
-            Command::new("kill")
-                .args(["-INT", &pid])
-                .status()
-                .expect("kill runs")
-                .success()
-        );
+        kill_process(Pid::from_child(&self.0), Signal::INT).expect("the process exists");
         let mut ticks = tokio::time::interval(Duration::from_millis(5));
-        for _ in 0..PATIENCE.as_millis() / 5 {
+        for _ in 0..TIMEOUT.as_millis() / 5 {
             ticks.tick().await;
             if self
                 .0
@@ -116,7 +107,7 @@ impl Process {
 pub(super) struct Holder {
     process: Process,
     /// The pipe stays open, because the program may write more.
-    _said: BufReader<ChildStdout>,
+    _output: BufReader<ChildStdout>,
 }
 
 impl Holder {
@@ -128,22 +119,22 @@ impl Holder {
             .stdout(Stdio::piped())
             .stderr(Stdio::null());
         let mut process = Process(command.spawn().expect("a program that was found"));
-        let mut said = BufReader::new(process.0.stdout.take().expect("a pipe"));
+        let mut output = BufReader::new(process.0.stdout.take().expect("a pipe"));
         let first_line = tokio::task::spawn_blocking(move || {
             let mut key = String::new();
-            said.read_line(&mut key).map(|_| (said, key))
+            output.read_line(&mut key).map(|_| (output, key))
         });
-        let Ok(first_line) = tokio::time::timeout(PATIENCE, first_line).await else {
+        let Ok(first_line) = tokio::time::timeout(TIMEOUT, first_line).await else {
             // Without this, its claim would block the next ones until its lease ends.
             process.interrupt().await;
             return None;
         };
-        let (said, key) = first_line.expect("no panic").ok()?;
+        let (output, key) = first_line.expect("no panic").ok()?;
         let key = key.trim_end().to_owned();
         key.starts_with(CLAIMS).then_some((
             Self {
                 process,
-                _said: said,
+                _output: output,
             },
             key,
         ))
