@@ -10,6 +10,9 @@ use crate::flags::{Command, Global, MakeMirror};
 /// Minimum interval of pings that servers accept.
 const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
 
+/// Timeout of a ping if the flag is 0, as in Go's gRPC.
+const KEEPALIVE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(20);
+
 /// Request timeout for snapshots, which may take long.
 const UNHURRIED: Duration = Duration::from_secs(3600);
 
@@ -37,8 +40,14 @@ pub(crate) fn config(global: &Global, command: &Command) -> Result<Config, Exit>
         } else {
             global.command_timeout
         },
-        keep_alive_time: global.keepalive_time.max(KEEPALIVE_TIME_MIN),
-        keep_alive_timeout: global.keepalive_timeout,
+        keep_alive_time: match global.keepalive_time {
+            Duration::ZERO => None,
+            time => Some(time.max(KEEPALIVE_TIME_MIN)),
+        },
+        keep_alive_timeout: match global.keepalive_timeout {
+            Duration::ZERO => KEEPALIVE_TIMEOUT_DEFAULT,
+            timeout => timeout,
+        },
         request_bytes_max: or(global.max_request_bytes, default.request_bytes_max),
         response_bytes_max: or(global.max_recv_bytes, default.response_bytes_max),
         ..default
@@ -69,7 +78,7 @@ fn credentials(user: Option<&str>, password: Option<&str>) -> Result<Option<Cred
     let (name, password) = match (user.split_once(':'), password) {
         (_, Some(password)) => (user, password.to_owned()),
         (Some((name, password)), None) => (name, password.to_owned()),
-        (None, None) => (user, ask("Password: ")?),
+        (None, None) => (user, prompt_password("Password: ")?),
     };
     if name.is_empty() {
         return Err(Exit::bad_args("user name is empty"));
@@ -81,7 +90,7 @@ fn credentials(user: Option<&str>, password: Option<&str>) -> Result<Option<Cred
 }
 
 /// Asks for a password on the terminal.
-pub(crate) fn ask(prompt: &str) -> Result<String, Exit> {
+pub(crate) fn prompt_password(prompt: &str) -> Result<String, Exit> {
     rpassword::prompt_password(prompt)
         .map_err(|error| Exit::bad_args(format!("failed to ask password: {error}")))
 }

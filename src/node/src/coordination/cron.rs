@@ -1,5 +1,5 @@
 //! Cron expressions: the times at which a schedule is due, with five fields as in crontab(5), in a
-//! time zone.
+//! time zone. croner parses them and finds the matching times.
 //!
 //! - A local time that daylight saving leaves out is due at the moment of the change. One that
 //!   occurs twice is due the first time.
@@ -8,37 +8,61 @@
 //!
 //! The time zones are built in, so all members of one version have the same rules.
 
+use croner::parser::CronParser;
 use jiff::Timestamp;
-use jiff::civil::{Date, DateTime};
+use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use thiserror::Error;
 
 /// Longest expression, and longest name of a time zone, in bytes.
 const TEXT_BYTES_MAX: usize = 256;
 
-/// Days that are searched for the next time. Within 41 years each date falls on each day of the
-/// week.
-const DAYS_MAX: usize = 41 * 366;
+/// Within this many years, each date falls on each day of the week.
+const CALENDAR_CYCLE_YEARS: i32 = 41;
 
-const MINUTE_MS: i64 = 60_000;
+/// The fields of an expression, in their order.
+const FIELDS: [Field; 5] = [
+    Field {
+        name: "the minute",
+        least: 0,
+        most: 59,
+    },
+    Field {
+        name: "the hour",
+        least: 0,
+        most: 23,
+    },
+    Field {
+        name: "the day of the month",
+        least: 1,
+        most: 31,
+    },
+    Field {
+        name: "the month",
+        least: 1,
+        most: 12,
+    },
+    Field {
+        name: "the day of the week",
+        least: 0,
+        most: 7,
+    },
+];
 
 /// Times at which a schedule is due.
 #[derive(Clone, Debug)]
 pub struct Cron {
-    minutes: Field,
-    hours: Field,
-    days: Field,
-    months: Field,
-    weekdays: Field,
+    expression: croner::Cron,
     zone: TimeZone,
 }
 
 /// Error in a cron expression or its time zone.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CronError {
-    /// There are not five fields.
+    /// The expression has neither five fields nor a name such as `@daily`.
     #[error(
-        "cron has five fields: minute, hour, day of month, month and day of week, such as \"0 3 * * *\""
+        "cron has five fields: minute, hour, day of month, month and day of week, such as \"0 3 * * *\"; \
+         or it is @hourly, @daily, @weekly, @monthly or @yearly"
     )]
     Fields,
     /// A field is invalid.
@@ -56,244 +80,69 @@ pub enum CronError {
         most: u8,
     },
     /// There is no such date.
-    #[error("cron: no day of any year matches")]
+    #[error(
+        "cron: no day of any year matches the day of the month, the month and the day of the week"
+    )]
     Never,
     /// There is no such time zone.
     #[error("there is no time zone {0:?}: use an IANA name, such as \"Europe/Berlin\"")]
     Zone(String),
 }
 
-/// Numbers and names that a field accepts.
-struct Kind {
+/// The name of a field, and the range of its numbers.
+struct Field {
     name: &'static str,
     least: u8,
     most: u8,
-    /// Names of its numbers, from the least on.
-    names: &'static [&'static str],
-}
-
-const MINUTE: Kind = Kind {
-    name: "the minute",
-    least: 0,
-    most: 59,
-    names: &[],
-};
-const HOUR: Kind = Kind {
-    name: "the hour",
-    least: 0,
-    most: 23,
-    names: &[],
-};
-const DAY: Kind = Kind {
-    name: "the day of the month",
-    least: 1,
-    most: 31,
-    names: &[],
-};
-const MONTH: Kind = Kind {
-    name: "the month",
-    least: 1,
-    most: 12,
-    names: &[
-        "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
-    ],
-};
-const WEEKDAY: Kind = Kind {
-    name: "the day of the week",
-    least: 0,
-    most: 7,
-    names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"],
-};
-
-/// The numbers that match.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Field {
-    /// A bit for each.
-    numbers: u64,
-    /// Whether the field begins with `*`.
-    is_star: bool,
-}
-
-impl Kind {
-    fn read(&self, text: &str) -> Result<Field, CronError> {
-        let parts = text.split(',').map(|part| self.part(part));
-        let numbers = parts.reduce(|all, part| Some(all? | part?)).flatten();
-        let wrong = || CronError::Field {
-            field: self.name,
-            text: text.to_owned(),
-            least: self.least,
-            most: self.most,
-        };
-        Ok(Field {
-            numbers: numbers.ok_or_else(wrong)?,
-            is_star: text.starts_with('*'),
-        })
-    }
-
-    /// The numbers of a range or a number.
-    fn part(&self, text: &str) -> Option<u64> {
-        let (range, step) = match text.split_once('/') {
-            Some((range, step)) => (range, Some(number(step).filter(|step| *step > 0)?)),
-            None => (text, None),
-        };
-        let (from, to) = match range.split_once('-') {
-            _ if range == "*" => (self.least, self.most),
-            Some((from, to)) => (self.number(from)?, self.number(to)?),
-            // A step is valid only with a range.
-            None if step.is_some() => return None,
-            None => self.number(range).map(|only| (only, only))?,
-        };
-        let numbers = (from..=to).step_by(step.unwrap_or(1).into());
-        Some(numbers.fold(0, |all, number| all | (1 << number))).filter(|numbers| *numbers != 0)
-    }
-
-    fn number(&self, text: &str) -> Option<u8> {
-        let named = self
-            .names
-            .iter()
-            .position(|name| name.eq_ignore_ascii_case(text));
-        let named = named
-            .and_then(|at| u8::try_from(at).ok())
-            .map(|at| self.least + at);
-        named
-            .or_else(|| number(text))
-            .filter(|number| (self.least..=self.most).contains(number))
-    }
-}
-
-fn number(text: &str) -> Option<u8> {
-    text.bytes()
-        .all(|byte| byte.is_ascii_digit())
-        .then(|| text.parse().ok())
-        .flatten()
-}
-
-impl Field {
-    fn has(self, number: i8) -> bool {
-        self.numbers & (1 << number) != 0
-    }
 }
 
 impl Cron {
-    /// Parses `fields` for a time zone.
+    /// Parses an expression of at most 256 bytes for an IANA time zone.
     ///
     /// # Errors
     ///
-    /// [`CronError`], written for the author of the expression.
-    pub fn parse(fields: &str, time_zone: &str) -> Result<Self, CronError> {
-        if fields.len() > TEXT_BYTES_MAX {
-            return Err(CronError::Fields);
-        }
-        let known = Some(time_zone)
+    /// The expression is invalid or never due, or the time zone is unknown. The error names the
+    /// field: show it to the author.
+    pub fn parse(expression: &str, time_zone: &str) -> Result<Self, CronError> {
+        let expression = parse_expression(expression)?;
+        let zone = Some(time_zone)
             .filter(|name| name.len() <= TEXT_BYTES_MAX)
-            .and_then(|name| TimeZone::get(name).ok());
-        let zone = known
+            .and_then(|name| TimeZone::get(name).ok())
             .ok_or_else(|| CronError::Zone(time_zone.chars().take(TEXT_BYTES_MAX).collect()))?;
-        let fields: Vec<&str> = fields.split_ascii_whitespace().collect();
-        let [minute, hour, day, month, weekday] = &fields[..] else {
-            return Err(CronError::Fields);
-        };
-        let mut weekdays = WEEKDAY.read(weekday)?;
-        // Sunday has two numbers.
-        weekdays.numbers |= weekdays.numbers >> 7;
-        let minutes = MINUTE.read(minute)?;
-        let hours = HOUR.read(hour)?;
-        let cron = Self {
-            minutes,
-            hours,
-            days: DAY.read(day)?,
-            months: MONTH.read(month)?,
-            weekdays,
-            zone,
-        };
-        if cron.next(0).is_some() {
-            Ok(cron)
-        } else {
-            Err(CronError::Never)
-        }
+        let cron = Self { expression, zone };
+        cron.first_of_last_cycle().ok_or(CronError::Never)?;
+        Ok(cron)
     }
 
     /// Returns the first time after `after_ms`, both in milliseconds since 1970, or `None` if there
-    /// is none within 40 years.
+    /// is none up to the year 5000.
     #[must_use]
     pub fn next(&self, after_ms: u64) -> Option<u64> {
-        let after_ms = i64::try_from(after_ms).ok()?;
-        let next = if self.hours.is_star {
-            self.next_shown(after_ms)
-        } else {
-            self.next_fixed(after_ms)
-        };
-        u64::try_from(next?).ok()
+        let after = Timestamp::from_second(i64::try_from(after_ms / 1000).ok()?).ok()?;
+        u64::try_from(self.first_after(after)?.as_millisecond()).ok()
     }
 
-    /// Whether a day matches. As in crontab(5), one match is enough if both kinds of days are
-    /// restricted.
-    fn is_on(&self, date: Date) -> bool {
-        let is_day = self.days.has(date.day());
-        let is_weekday = self.weekdays.has(date.weekday().to_sunday_zero_offset());
-        let is_either = !self.days.is_star && !self.weekdays.is_star;
-        self.months.has(date.month())
-            && if is_either {
-                is_day || is_weekday
-            } else {
-                is_day && is_weekday
-            }
+    /// croner gives up a search only in its last year. A search that starts one calendar cycle
+    /// earlier is short, and shows whether the expression is due in every cycle.
+    fn first_of_last_cycle(&self) -> Option<Timestamp> {
+        let year = croner::YEAR_UPPER_LIMIT - CALENDAR_CYCLE_YEARS;
+        self.first_after(format!("{year}-01-01T00:00Z").parse().ok()?)
     }
 
-    /// Returns the next matching time of the local clock. Checks each minute, and skips hours and
-    /// days that do not match.
-    fn next_shown(&self, after_ms: i64) -> Option<i64> {
-        let mut at_ms = (after_ms / MINUTE_MS + 1) * MINUTE_MS;
-        let mut days = 0;
-        while days < DAYS_MAX {
-            let local = self
-                .zone
-                .to_datetime(Timestamp::from_millisecond(at_ms).ok()?);
-            if !self.is_on(local.date()) {
-                let midnight = local.date().tomorrow().ok()?.at(0, 0, 0, 0);
-                at_ms = self
-                    .zone
-                    .to_ambiguous_timestamp(midnight)
-                    .compatible()
-                    .ok()?
-                    .as_millisecond();
-                days += 1;
-            } else if !self.hours.has(local.hour()) {
-                at_ms += i64::from(60 - local.minute()) * MINUTE_MS;
-            } else if !self.minutes.has(local.minute()) {
-                at_ms += MINUTE_MS;
-            } else {
-                return Some(at_ms);
-            }
+    fn first_after(&self, after: Timestamp) -> Option<Timestamp> {
+        let start = after.to_zoned_datetime(self.zone.clone());
+        if self.expression.pattern.hours.from_wildcard {
+            let next = self.expression.find_next_occurrence(&start, false).ok()?;
+            return Some(next.timestamp());
         }
-        None
+        // With a time zone, croner drops a skipped time if the gap ends on the next day.
+        self.expression
+            .iter_after(start.datetime())
+            .map_while(|local| self.moment_of(local))
+            .find(|moment| *moment > after)
     }
 
-    /// Returns the moment of the next matching local time. These moments have the order of the
-    /// local times.
-    fn next_fixed(&self, after_ms: i64) -> Option<i64> {
-        let shown = self
-            .zone
-            .to_datetime(Timestamp::from_millisecond(after_ms).ok()?);
-        let mut date = shown.date();
-        for _ in 0..DAYS_MAX {
-            let hours = if self.is_on(date) { 0..24 } else { 0..0 };
-            for hour in hours.filter(|hour| self.hours.has(*hour)) {
-                for minute in (0..60).filter(|minute| self.minutes.has(*minute)) {
-                    let local = date.at(hour, minute, 0, 0);
-                    if local >= shown
-                        && let Some(at_ms) = self.moment_of(local).filter(|at_ms| *at_ms > after_ms)
-                    {
-                        return Some(at_ms);
-                    }
-                }
-            }
-            date = date.tomorrow().ok()?;
-        }
-        None
-    }
-
-    fn moment_of(&self, local: DateTime) -> Option<i64> {
+    fn moment_of(&self, local: DateTime) -> Option<Timestamp> {
         let moment = match self.zone.to_ambiguous_timestamp(local).offset() {
             AmbiguousOffset::Unambiguous { offset }
             | AmbiguousOffset::Fold { before: offset, .. } => offset.to_timestamp(local).ok()?,
@@ -304,8 +153,49 @@ impl Cron {
                 .next()?
                 .timestamp(),
         };
-        Some(moment.as_millisecond())
+        Some(moment)
     }
+}
+
+fn parse_expression(text: &str) -> Result<croner::Cron, CronError> {
+    if text.len() > TEXT_BYTES_MAX {
+        return Err(CronError::Fields);
+    }
+    let fields: Vec<&str> = text.split_whitespace().collect();
+    let parser = match fields[..] {
+        [name] if name.starts_with('@') => CronParser::new(),
+        [_, _, day, _, weekday] => {
+            for (index, field) in fields.iter().enumerate() {
+                check_field(index, field)?;
+            }
+            // As in crontab(5), one kind of days is enough only if neither begins with a wildcard.
+            let needs_both = day.starts_with(['*', '?']) || weekday.starts_with(['*', '?']);
+            CronParser::builder().dom_and_dow(needs_both).build()
+        }
+        _ => return Err(CronError::Fields),
+    };
+    parser.parse(text).map_err(|_| CronError::Fields)
+}
+
+/// Parses one field among wildcards, because croner's errors do not name the field.
+fn check_field(index: usize, text: &str) -> Result<(), CronError> {
+    let Field { name, least, most } = FIELDS[index];
+    let mut alone = ["*"; FIELDS.len()];
+    alone[index] = text;
+    // The author of `*/90` expects a run every 90 minutes, and would get one every hour.
+    let steps_fit = text
+        .split(',')
+        .filter_map(|entry| entry.split_once('/')?.1.parse::<u16>().ok())
+        .all(|step| step <= u16::from(most - least + 1));
+    if steps_fit && CronParser::new().parse(&alone.join(" ")).is_ok() {
+        return Ok(());
+    }
+    Err(CronError::Field {
+        field: name,
+        text: text.to_owned(),
+        least,
+        most,
+    })
 }
 
 /// Formats a time for messages: `2026-12-23T02:00:00.000Z`.
@@ -398,6 +288,58 @@ mod tests {
     }
 
     #[test]
+    fn a_gap_that_ends_on_the_next_day_loses_no_run() {
+        assert_eq!(
+            times("30 23 * * sat", "America/Nuuk", "2026-03-28T12:00:00Z"),
+            ["2026-03-29T01:00Z"]
+        );
+    }
+
+    #[test]
+    fn common_extensions_work() {
+        for (expression, expected) in [
+            ("@daily", ["2026-12-27T00:00Z", "2026-12-28T00:00Z"]),
+            ("@hourly", ["2026-12-26T04:00Z", "2026-12-26T05:00Z"]),
+            (
+                "0 0 * * fri-sun",
+                ["2026-12-27T00:00Z", "2027-01-01T00:00Z"],
+            ),
+            ("0 0 L 2 ?", ["2027-02-28T00:00Z", "2028-02-29T00:00Z"]),
+            ("0 0 ? * mon#2", ["2027-01-11T00:00Z", "2027-02-08T00:00Z"]),
+            ("0 0 */2 * mon", ["2027-01-11T00:00Z", "2027-01-25T00:00Z"]),
+            ("0 0 * 2 mon#5", ["2044-02-29T00:00Z", "2072-02-29T00:00Z"]),
+        ] {
+            assert_eq!(
+                times(expression, "UTC", "2026-12-26T03:00:00.5Z"),
+                expected,
+                "{expression}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_accepted_expression_is_always_due_again() {
+        let tokens = [
+            "", "*", "?", "L", "W", "#", "/", "-", ",", "+", "5", "31", "65535", "sun", "ß",
+        ];
+        let pairs = tokens
+            .iter()
+            .flat_map(|a| tokens.map(|b| format!("{a}{b}")));
+        let now_ms = ms("2026-10-25T01:30:00Z");
+        for field in pairs.flat_map(|pair| tokens.map(|c| format!("{pair}{c}"))) {
+            for index in 0..FIELDS.len() {
+                let mut fields = ["0", "2", "*", "2", "*"];
+                fields[index] = &field;
+                if let Ok(cron) = Cron::parse(&fields.join(" "), "Europe/Berlin") {
+                    assert!(cron.next(now_ms) > Some(now_ms), "{fields:?}");
+                    assert_eq!(cron.next(ms("9999-12-30T00:00:00Z")), None);
+                    assert_eq!(cron.next(u64::MAX), None);
+                }
+            }
+        }
+    }
+
+    #[test]
     fn a_local_time_that_comes_twice_is_due_once() {
         let after = "2026-10-24T12:00:00Z";
         assert_eq!(
@@ -450,7 +392,13 @@ mod tests {
             ("5/10 * * * *", "the minute"),
             ("+5 * * * *", "the minute"),
             ("1,,2 * * * *", "the minute"),
+            ("*/90 * * * *", "the minute"),
+            ("L * * * *", "the minute"),
+            ("* * * * é", "the day of the week"),
+            ("@reboot", "@daily"),
             ("0 0 30 2 *", "no day"),
+            ("* * 31 2,4,6,9,11 *", "no day"),
+            ("0 0 */31 * mon#2", "no day"),
         ] {
             assert!(error(fields).contains(named), "{fields}: {}", error(fields));
         }

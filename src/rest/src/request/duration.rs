@@ -1,25 +1,32 @@
-//! Durations. Requests have a number with a unit (`10s`, `250ms`, `5m`, `1h`) or a number of
+//! Durations. Requests have Go's syntax (`10s`, `250ms`, `1m30s`) or a number of
 //! seconds. Answers always have seconds (`6.666s`).
 //!
-//! Each field has its own bounds: see [`Span::within`].
+//! Each field has its own bounds: see [`ApiDuration::within`].
 
 use std::fmt;
 use std::time::Duration;
 
+use model::go_duration;
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::problem::{Kind, Problem};
 
 /// Longest text of a duration: it has more digits than any bound.
-const TEXT_BYTES_MAX: usize = 20;
+const TEXT_BYTES_MAX: usize = 64;
 
-/// A duration in a request or an answer, in whole milliseconds unless it is [exact](Span::exact).
+/// The texts that the parser accepts, for the OpenAPI document.
+const PATTERN: &str = concat!(
+    "^[+]?([0-9]+([.][0-9]*)?|[.][0-9]+",
+    "|(([0-9]+([.][0-9]*)?|[.][0-9]+)(ns|us|µs|μs|ms|s|m|h))+)$",
+);
+
+/// A duration in a request or a response, in whole milliseconds unless it is
+/// [exact](ApiDuration::exact).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Span(Duration);
+pub(crate) struct ApiDuration(Duration);
 
-#[cfg(test)]
-impl utoipa::PartialSchema for Span {
+impl utoipa::PartialSchema for ApiDuration {
     fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
         use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
         let seconds_too = SchemaType::from_iter([Type::String, Type::Number]);
@@ -27,54 +34,55 @@ impl utoipa::PartialSchema for Span {
             .schema_type(seconds_too)
             .minimum(Some(0.0));
         duration
-            .pattern(Some("^[0-9]+([.][0-9]+)?(ms|s|m|h)?$"))
+            .pattern(Some(PATTERN))
+            .max_length(Some(TEXT_BYTES_MAX))
             .examples(["10s", "0.25s", "5m"])
             .into()
     }
 }
 
-#[cfg(test)]
-impl utoipa::ToSchema for Span {}
+impl utoipa::ToSchema for ApiDuration {}
 
 /// The error for a text that is not a duration.
-const MALFORMED: &str = "a duration is a number with one of the units ms, s, m, h, such as \"10s\" or \"250ms\", or a number of seconds";
+const MALFORMED: &str =
+    "a duration has units, such as \"10s\", \"250ms\" or \"1h30m\", or is a number of seconds";
 
-struct SpanVisitor;
+struct ApiDurationVisitor;
 
-impl Visitor<'_> for SpanVisitor {
-    type Value = Span;
+impl Visitor<'_> for ApiDurationVisitor {
+    type Value = ApiDuration;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a duration such as \"10s\", or a number of seconds")
     }
 
-    fn visit_str<E: de::Error>(self, text: &str) -> Result<Span, E> {
-        Span::parse(text).map_err(E::custom)
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<ApiDuration, E> {
+        ApiDuration::parse(text).map_err(E::custom)
     }
 
-    fn visit_u64<E: de::Error>(self, seconds: u64) -> Result<Span, E> {
-        Span::parse(&seconds.to_string()).map_err(E::custom)
+    fn visit_u64<E: de::Error>(self, seconds: u64) -> Result<ApiDuration, E> {
+        ApiDuration::parse(&seconds.to_string()).map_err(E::custom)
     }
 
-    fn visit_f64<E: de::Error>(self, seconds: f64) -> Result<Span, E> {
-        Span::parse(&seconds.to_string()).map_err(E::custom)
+    fn visit_f64<E: de::Error>(self, seconds: f64) -> Result<ApiDuration, E> {
+        ApiDuration::parse(&seconds.to_string()).map_err(E::custom)
     }
 }
 
-impl<'de> Deserialize<'de> for Span {
+impl<'de> Deserialize<'de> for ApiDuration {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(SpanVisitor)
+        deserializer.deserialize_any(ApiDurationVisitor)
     }
 }
 
-impl Serialize for Span {
+impl Serialize for ApiDuration {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&self.to_string())
     }
 }
 
 /// Decimal seconds, the form of answers.
-impl fmt::Display for Span {
+impl fmt::Display for ApiDuration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.0.as_secs();
         let micros = self.0.subsec_micros();
@@ -86,7 +94,7 @@ impl fmt::Display for Span {
     }
 }
 
-impl From<Duration> for Span {
+impl From<Duration> for ApiDuration {
     fn from(duration: Duration) -> Self {
         Self(Duration::new(
             duration.as_secs(),
@@ -95,7 +103,7 @@ impl From<Duration> for Span {
     }
 }
 
-impl Span {
+impl ApiDuration {
     /// A measured duration, which answers show with its microseconds.
     pub(crate) const fn exact(duration: Duration) -> Self {
         Self(duration)
@@ -106,31 +114,12 @@ impl Span {
         if text.len() > TEXT_BYTES_MAX {
             return Err(MALFORMED);
         }
-        let end = text
-            .bytes()
-            .take_while(|byte| byte.is_ascii_digit() || *byte == b'.')
-            .count();
-        let (number, unit) = text.split_at(end);
-        let micros_in_unit: u64 = match unit {
-            "ms" => 1000,
-            "" | "s" => 1_000_000,
-            "m" => 60_000_000,
-            "h" => 3_600_000_000,
-            _ => return Err(MALFORMED),
+        let duration = if text.contains(char::is_alphabetic) {
+            go_duration(text)
+        } else {
+            go_duration(&format!("{text}s"))
         };
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
-        let whole: u64 = whole.parse().map_err(|_| MALFORMED)?;
-        if fraction.is_empty() || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
-            return Err(MALFORMED);
-        }
-        // Six digits are enough: further digits are below a millisecond for every unit.
-        let digits: u64 = format!("{fraction:0<6.6}").parse().map_err(|_| MALFORMED)?;
-        let part = digits * (micros_in_unit / 1000) / 1000;
-        let micros = whole
-            .checked_mul(micros_in_unit)
-            .and_then(|whole| whole.checked_add(part))
-            .ok_or(MALFORMED)?;
-        Ok(Self(Duration::from_millis(micros / 1000)))
+        duration.map(Self::from).map_err(|_| MALFORMED)
     }
 
     /// The duration, if it is within the bounds of `field`.
@@ -165,11 +154,14 @@ mod tests {
             ("0.25", 250),
             ("6.666s", 6666),
             ("1.5m", 90_000),
+            ("1m30s", 90_000),
+            ("+.5s", 500),
+            ("2500us", 2),
             ("0.0009s", 0),
         ] {
             assert_eq!(
-                Span::parse(text),
-                Ok(Span(Duration::from_millis(millis))),
+                ApiDuration::parse(text),
+                Ok(ApiDuration(Duration::from_millis(millis))),
                 "{text}"
             );
         }
@@ -180,17 +172,37 @@ mod tests {
         let huge = format!("{}h", u64::MAX);
         let long = "1".repeat(1000) + "s";
         for text in [
-            "", "s", "10 s", " 10s", "10s ", "-1s", "+1s", ".5s", "1.s", "1.2.3s", "1m30s", "10S",
-            "1d", "٣s", &huge, &long,
+            "", "s", "10 s", " 10s", "10s ", "-1s", ".", "1e3", "1.2.3s", "1m30", "10S", "1d",
+            "٣s", &huge, &long,
         ] {
-            assert_eq!(Span::parse(text), Err(MALFORMED), "{text:?}");
+            assert_eq!(ApiDuration::parse(text), Err(MALFORMED), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn the_pattern_matches_what_the_parser_accepts() {
+        let pattern = regex::Regex::new(PATTERN).unwrap();
+        let tokens = ["", "0", "15", ".", "+", "-", "m", "s", "h", "µs", "ns"];
+        let pairs: Vec<_> = tokens
+            .iter()
+            .flat_map(|a| tokens.map(|b| format!("{a}{b}")))
+            .collect();
+        for head in &pairs {
+            for tail in &pairs {
+                let text = format!("{head}{tail}");
+                assert_eq!(
+                    pattern.is_match(&text),
+                    ApiDuration::parse(&text).is_ok(),
+                    "{text}"
+                );
+            }
         }
     }
 
     #[test]
     fn json_has_texts_and_numbers_of_seconds() {
         let read = |document: &str| {
-            serde_json::from_str::<Span>(document).map_err(|error| error.to_string())
+            serde_json::from_str::<ApiDuration>(document).map_err(|error| error.to_string())
         };
         for (document, millis) in [
             ("\"10s\"", 10_000),
@@ -200,7 +212,7 @@ mod tests {
         ] {
             assert_eq!(
                 read(document),
-                Ok(Span(Duration::from_millis(millis))),
+                Ok(ApiDuration(Duration::from_millis(millis))),
                 "{document}"
             );
         }
@@ -210,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_have_decimal_seconds() {
+    fn responses_have_decimal_seconds() {
         for (millis, text) in [
             (90_000, "90s"),
             (6666, "6.666s"),
@@ -218,13 +230,13 @@ mod tests {
             (0, "0s"),
             (3_600_000, "3600s"),
         ] {
-            assert_eq!(Span(Duration::from_millis(millis)).to_string(), text);
+            assert_eq!(ApiDuration(Duration::from_millis(millis)).to_string(), text);
         }
         let short = Duration::from_nanos(1_000_700_999);
         assert_eq!(
             (
-                Span::from(short).to_string(),
-                Span::exact(short).to_string()
+                ApiDuration::from(short).to_string(),
+                ApiDuration::exact(short).to_string()
             ),
             ("1s".into(), "1.0007s".into())
         );
@@ -234,7 +246,11 @@ mod tests {
     fn bounds_are_included_and_named() {
         let least = Duration::from_millis(500);
         let most = Duration::from_secs(60);
-        let within = |text: &str| Span::parse(text).unwrap().within("wait", least, most);
+        let within = |text: &str| {
+            ApiDuration::parse(text)
+                .unwrap()
+                .within("wait", least, most)
+        };
         assert_eq!(within("500ms").unwrap(), least);
         assert_eq!(within("1m").unwrap(), most);
         assert!(
