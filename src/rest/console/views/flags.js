@@ -1,68 +1,73 @@
 // Flags: their rules in words, and a switch that turns a harmful flag off.
 import {
   api,
-  ask,
   bind,
+  callApi,
   confirm,
   draw,
   enc,
+  errorText,
   here,
   href,
   live,
   memo,
   page,
-  reason,
 } from "../app.js";
 import {
   button,
-  facts,
+  definitions,
+  emptyState,
   field,
   h,
   head,
   link,
+  listPlaceholder,
   listing,
-  many,
   matches,
-  missing,
   named,
   panel,
+  plural,
   pretty,
   quiet,
   tag,
-  teach,
-} from "../parts.js";
-import { path, underway } from "./items.js";
+} from "../components.js";
+import { activeRollout, path } from "./items.js";
 import { abortFirst } from "./rollout.js";
-import { hasRule, isFlag, reach, sentence } from "./rules.js";
+import { definitionOf, hasRule, isFlag, reach, sentence } from "./rules.js";
 
 export const title = "Flags";
 
+/** @type {Column<Item>[]} */
 const columns = [
   named(
     "Flag",
     1,
     (row) => h("code", row.name),
-    (row) => sentence(row.value),
+    (row) => sentence(definitionOf(row)),
   ),
   {
     head: "Who gets what",
     width: 2,
     from: 640,
-    cell: (row) => sentence(row.value),
+    cell: (row) => sentence(definitionOf(row)),
   },
   {
     head: "Reach",
     width: "6rem",
-    sort: (row) => reach(row.value),
+    sort: (row) => reach(definitionOf(row)),
     cell: (row) =>
-      tag(reach(row.value), reach(row.value) === "everyone" && "good"),
+      tag(
+        reach(definitionOf(row)),
+        reach(definitionOf(row)) === "everyone" && "good",
+      ),
   },
 ];
 
 export function show() {
-  const sets = live(api("configs?limit=1000")),
-    all = sets.items,
-    [app, env, chosen] = page.parts;
+  /** @type {ListSource<ConfigSet>} */
+  const sets = live(api("configs?limit=1000"));
+  const all = sets.items;
+  const [app, env, chosen] = page.parts;
   const set =
     all.find((set) => (app ? set.app === app && set.env === env : set.flags)) ??
     all[0];
@@ -71,21 +76,27 @@ export function show() {
     variants: { on: true, off: false },
     defaultVariant: "off",
   };
-  const empty = teach(
+  const empty = emptyState(
     "flags",
-    "A flag is a configuration value like this one, which is off for everyone:",
+    "A flag is a boolean in a configuration, or a value like this one, which is off for everyone:",
     "PATCH",
     path(set?.app ?? "shop", set?.env ?? "prod", "/draft"),
     { "new-checkout": flag },
   );
   if (!set)
-    return h("section.list", { key: title }, head(title), missing(sets, empty));
+    return h(
+      "section.list",
+      { key: title },
+      head(title),
+      listPlaceholder(sets, empty),
+    );
   const source = live(path(set.app, set.env, "?view=full"));
   const rows = memo("flags", [source.items], () =>
     Object.entries(source.items)
       .map(([name, item]) => ({ ...item, name }))
       .filter(
-        (item) => isFlag(item) && matches(item.name, sentence(item.value)),
+        (item) =>
+          isFlag(item) && matches(item.name, sentence(definitionOf(item))),
       ),
   );
   return [
@@ -96,7 +107,7 @@ export function show() {
       columns,
       filter: "Name or who gets it",
       selected: chosen,
-      address: (row) => here({}, [set.app, set.env, row.name]),
+      url: (row) => here({}, [set.app, set.env, row.name]),
       tools: h(
         "nav.chips",
         { "aria-label": "Sets" },
@@ -116,7 +127,7 @@ export function show() {
       empty,
     }),
     chosen !== undefined &&
-      one(
+      details(
         set,
         source,
         rows.find((row) => row.name === chosen),
@@ -127,25 +138,32 @@ export function show() {
 
 // ---- One flag
 
+/** @param {string} variant */
 const verb = (variant) =>
   ({ on: "Turn on", off: "Turn off" })[variant] ?? `Set to ${variant}`;
 
-function one(set, source, flag, key) {
+/**
+ * @param {ConfigSet} set
+ * @param {Source} source
+ * @param {Item} flag
+ * @param {string} key
+ */
+function details(set, source, flag, key) {
   const title = h("h2", h("code", key));
   if (!flag)
     return panel(
       title,
       quiet(source.value ? "This flag does not exist." : "Loading…"),
     );
-  const { variants, defaultVariant, targeting } = flag.value,
-    isRuled = hasRule(flag.value);
+  const { variants, defaultVariant, targeting } = definitionOf(flag);
+  const isRuled = hasRule(definitionOf(flag));
   const values = Object.entries(variants).map(([variant, value]) => [
     variant,
     h("code", JSON.stringify(value)),
   ]);
   return panel(
     title,
-    h("p.sentence", sentence(flag.value), "."),
+    h("p.sentence", sentence(definitionOf(flag)), "."),
     h(
       "div.actions",
       Object.keys(variants)
@@ -155,7 +173,7 @@ function one(set, source, flag, key) {
         .map((variant) =>
           button(
             `${verb(variant)} for everyone…`,
-            () => everybody(set, flag, variant),
+            () => setForEveryone(set, flag, variant),
             {
               disabled: defaultVariant === variant && !isRuled,
               class: variant === "off" && "danger quiet",
@@ -163,12 +181,12 @@ function one(set, source, flag, key) {
           ),
         ),
     ),
-    facts({
+    definitions({
       ...Object.fromEntries(values),
       Default: defaultVariant,
       "Inherited from": flag.layer !== set.env && `${set.app}/${flag.layer}`,
     }),
-    attempt(set, key),
+    evaluationForm(set, key),
     isRuled && [h("h3", "Rule"), h("pre", pretty(targeting))],
     h(
       "p",
@@ -180,15 +198,25 @@ function one(set, source, flag, key) {
   );
 }
 
-// Publishes only this flag. Other changes remain in the draft.
-function everybody(set, { name, value }, variant) {
-  const rollout = underway(set),
-    { targeting, ...rest } = value,
-    changes = { [name]: { ...rest, defaultVariant: variant } };
+/**
+ * Publishes only this flag. Other changes remain in the draft.
+ * @param {ConfigSet} set
+ * @param {Item} item
+ * @param {string} variant
+ */
+function setForEveryone(set, { name, value }, variant) {
+  const rollout = activeRollout(set);
+  const { targeting, ...rest } = value;
+  const changes = {
+    [name]:
+      typeof value === "boolean"
+        ? variant === "on"
+        : { ...rest, defaultVariant: variant },
+  };
   confirm({
     title: `${verb(variant)} ${name} for everyone?`,
     text: [
-      `This goes live at once in ${set.app}/${set.env}, for ${many(set.clients, "client")}. Other changes in the draft are not published.`,
+      `This goes live at once in ${set.app}/${set.env}, for ${plural(set.clients, "client")}. Other changes in the draft are not published.`,
       hasRule(value) &&
         `To get the rule back, roll back to release ${set.live?.version}.`,
     ],
@@ -208,20 +236,26 @@ function everybody(set, { name, value }, variant) {
   });
 }
 
-const trial = { context: '{ "targetingKey": "ada", "country": "DE" }' };
+/** @type {Form} */
+const evaluation = { context: '{ "targetingKey": "ada", "country": "DE" }' };
 
-function attempt(set, key) {
-  const { answer } = trial.key === key ? trial : {},
-    address = path(set.app, set.env, `/ofrep/v1/evaluate/flags/${enc(key)}`);
+/**
+ * @param {ConfigSet} set
+ * @param {string} key
+ */
+function evaluationForm(set, key) {
+  const { response } = evaluation.key === key ? evaluation : {};
+  const url = path(set.app, set.env, `/ofrep/v1/evaluate/flags/${enc(key)}`);
+  /** @param {Event} event */
   const evaluate = async (event) => {
     event.preventDefault();
-    trial.key = key;
+    evaluation.key = key;
     try {
-      trial.answer = await ask("POST", address, {
-        body: { context: JSON.parse(trial.context) },
+      evaluation.response = await callApi("POST", url, {
+        body: { context: JSON.parse(evaluation.context) },
       });
     } catch (error) {
-      trial.answer = { error };
+      evaluation.response = { error };
     }
     draw();
   };
@@ -229,16 +263,16 @@ function attempt(set, key) {
     "form.try",
     { onsubmit: evaluate },
     h("h3", "Try it"),
-    field("Context", "textarea", bind(trial, "context", { rows: 3 })),
+    field("Context", "textarea", bind(evaluation, "context", { rows: 3 })),
     h("button", "Evaluate"),
-    answer &&
+    response &&
       h(
         "output",
-        answer.error
-          ? h("span.bad", reason(answer.error))
+        response.error
+          ? h("span.bad", errorText(response.error))
           : [
-              h("b", JSON.stringify(answer.value)),
-              ` ${answer.variant ?? ""}, ${answer.reason.toLowerCase().replaceAll("_", " ")}`,
+              h("b", JSON.stringify(response.value)),
+              ` ${response.variant ?? ""}, ${response.reason.toLowerCase().replaceAll("_", " ")}`,
             ],
       ),
   );

@@ -8,13 +8,15 @@
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
+use configuration::layers::Selection;
+use configuration::set::ConfigSet;
 use model::Revision;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::config::changes::{Changes, NextStep};
-use crate::config::layers::{Pointers, Selection};
-use crate::config::set::{ConfigSet, SetParams, SetPath};
+use crate::config::layers::{read_pointers, selection_of};
+use crate::config::set::{SetParams, SetPath, set_url};
 use crate::events::cursor::Cursor;
 use crate::events::framing::{Frame, Framing, Heartbeat, Source, respond};
 use crate::events::resume::StreamStart;
@@ -45,7 +47,7 @@ pub(crate) struct Endpoint {
 /// Advice to the client after a change.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"type": "refetchEvaluation"}))]
-pub(crate) struct Advice {
+pub(crate) struct RefetchEvent {
     /// The kind of advice.
     #[serde(rename = "type")]
     kind: &'static str,
@@ -57,7 +59,7 @@ impl EventStream {
         Self {
             kind: "sse",
             endpoint: Endpoint {
-                request_uri: format!("{}/ofrep/v1/events?cursor={since}", set.url()),
+                request_uri: format!("{}/ofrep/v1/events?cursor={since}", set_url(set)),
             },
         }
     }
@@ -65,7 +67,7 @@ impl EventStream {
 
 /// Announces that flags may have changed (OpenFeature Remote Evaluation Protocol).
 ///
-/// The event is `message` with `{"type": "refetchEvaluation"}`. The answer of `evaluateFlags` has
+/// The event is `message` with `{"type": "refetchEvaluation"}`. The response of `evaluateFlags` has
 /// the URL of this stream.
 #[utoipa::path(
     get,
@@ -87,9 +89,9 @@ pub(crate) async fn follow(
     let since = StreamStart::of_request(&headers, &mut query)?;
     query.finish()?;
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
-    let selection = Selection::of(set, &mut Query::default())?;
-    let news = FlagStream::open(rest.clone(), caller, selection, since);
-    Ok(respond(framing, rest.unless_stopping(news).await??))
+    let selection = selection_of(set, &mut Query::default())?;
+    let update = FlagStream::open(rest.clone(), caller, selection, since);
+    Ok(respond(framing, rest.unless_stopping(update).await??))
 }
 
 /// The event stream of a client.
@@ -119,9 +121,9 @@ impl FlagStream {
         let start = since
             .as_ref()
             .map_or(Revision::ZERO, |cursor| cursor.revision);
-        let (read, is_compacted) = match Pointers::read(&rest, &caller, &selection, start).await {
+        let (read, is_compacted) = match read_pointers(&rest, &caller, &selection, start).await {
             Err(problem) if problem.kind() == Kind::RevisionCompacted => (
-                Pointers::read(&rest, &caller, &selection, Revision::ZERO).await,
+                read_pointers(&rest, &caller, &selection, Revision::ZERO).await,
                 true,
             ),
             read => (read, false),
@@ -147,7 +149,7 @@ impl FlagStream {
         let (revision, _) = self.changes.seen();
         Frame::event(
             "message",
-            &Advice {
+            &RefetchEvent {
                 kind: "refetchEvaluation",
             },
         )
@@ -157,7 +159,7 @@ impl FlagStream {
     /// Continues from the present configuration, because the history is compacted. If the read
     /// fails, the stream ends and the client connects again.
     async fn start_again(&mut self) {
-        match Pointers::read(&self.rest, &self.caller, &self.selection, Revision::ZERO).await {
+        match read_pointers(&self.rest, &self.caller, &self.selection, Revision::ZERO).await {
             Ok((revision, pointers)) => {
                 self.changes = Changes::after(
                     &self.rest,

@@ -1,8 +1,5 @@
-//! Feature flags: items in the format of flagd, the rules that choose a variant, and the protocol
-//! of clients.
+//! Feature flags over HTTP. `configuration::flags` parses and evaluates them.
 
+pub(crate) mod check;
 pub(crate) mod events;
-pub(crate) mod flag;
-pub(crate) mod fractional;
 pub(crate) mod ofrep;
-pub(crate) mod targeting;

@@ -2,26 +2,29 @@
 //! flags here.
 //!
 //! The base URL names the set: `…/v1/configs/{app}/{env}`. Flags are items of the client's
-//! configuration. Its `targetingKey` is the client name in rollouts. See `flag.rs` for the format
-//! of flags, and `events.rs` for the stream of changes.
+//! configuration. Its `targetingKey` is the client name in rollouts. See `configuration::flags` for
+//! the format of flags, and `events.rs` for the stream of changes.
 
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use configuration::flags::{self, Context, EvaluationError, Reason, is_flag};
+use configuration::layers::Selection;
+use configuration::rollout::Client;
+use configuration::set::ConfigSet;
 use model::Revision;
+use recipes::config::Item;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
 use crate::config::flags::events::EventStream;
-use crate::config::flags::flag::{Context, EXPECTED, Evaluated, NotEvaluated, evaluate, is_flag};
-use crate::config::item::plain;
-use crate::config::layers::{Client, Pointers, Selection};
+use crate::config::layers::{read_pointers, selection_of};
 use crate::config::releases::read::Effective;
-use crate::config::set::{ConfigSet, ItemPath, SetParams, SetPath};
+use crate::config::set::{ItemPath, SetParams, SetPath};
 use crate::events::cursor::Cursor;
-use crate::problem::{Problem, ProblemDocument};
+use crate::problem::{Kind, Problem, ProblemDocument};
 use crate::request::body::Json;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
@@ -29,6 +32,9 @@ use crate::request::query::Query;
 use crate::request::reply::json_response;
 use crate::site::tag_of;
 use crate::state::Rest;
+
+/// Error code for a malformed request body.
+const INVALID_CONTEXT: &str = "INVALID_CONTEXT";
 
 /// The context of an evaluation.
 #[derive(Debug, Default, Deserialize, ToSchema)]
@@ -65,7 +71,64 @@ pub(crate) enum EvaluatedFlag {
     NotEvaluated(NotEvaluated),
 }
 
+/// The value of an evaluated flag (OpenFeature Remote Evaluation Protocol).
+#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
+#[schema(example = json!({"key": "new-checkout", "value": true, "variant": "on", "reason": "STATIC"}))]
+pub(crate) struct Evaluated {
+    /// The flag.
+    pub(crate) key: String,
+    /// Its value. Absent for a flag that is disabled or has no default: then the caller's own
+    /// default applies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<serde_json::Value>)]
+    pub(crate) value: Option<Value>,
+    /// The variant that has this value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) variant: Option<String>,
+    /// `TARGETING_MATCH`: the rule chose the variant; `DEFAULT`: the rule chose none; `STATIC`: the
+    /// flag has no rule; `DISABLED`.
+    pub(crate) reason: &'static str,
+    /// Metadata of the flag.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    #[schema(value_type = serde_json::Map<String, Value>)]
+    pub(crate) metadata: Map<String, Value>,
+}
+
+/// The error of a flag that could not be evaluated (OpenFeature Remote Evaluation Protocol).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[schema(example = json!({"key": "new-checkout", "errorCode": "FLAG_NOT_FOUND", "errorDetails": "there is no such flag"}))]
+pub(crate) struct NotEvaluated {
+    /// The flag.
+    pub(crate) key: String,
+    /// `FLAG_NOT_FOUND`, `PARSE_ERROR`, `INVALID_CONTEXT` or `GENERAL`.
+    pub(crate) error_code: &'static str,
+    /// The error in words.
+    pub(crate) error_details: String,
+}
+
+/// The error of a bulk evaluation as a whole (OpenFeature Remote Evaluation Protocol).
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[schema(example = json!({
+    "errorCode": "INVALID_CONTEXT", "errorDetails": "targetingKey must be a string"
+}))]
+pub(crate) struct BulkEvaluationFailure {
+    /// `INVALID_CONTEXT`.
+    pub(crate) error_code: &'static str,
+    /// The error in words.
+    pub(crate) error_details: String,
+}
+
 impl EvaluationRequest {
+    /// As in flagd, a context needs no `targetingKey`.
+    fn checked(Json(request): Json<Self>) -> Result<Self, Problem> {
+        match request.context.get("targetingKey") {
+            None | Some(Value::Null | Value::String(_)) => Ok(request),
+            Some(_) => Err(Problem::invalid("targetingKey must be a string")),
+        }
+    }
+
     /// The client of the context, as rollouts see it.
     fn client(&self) -> Option<Client> {
         let name = self.context.get("targetingKey")?.as_str()?.to_owned();
@@ -80,6 +143,42 @@ impl EvaluationRequest {
     }
 }
 
+fn evaluate(key: &str, item: &Item, context: &mut Context) -> Result<Evaluated, NotEvaluated> {
+    let resolution = flags::evaluate(key, item, context).map_err(|error| NotEvaluated {
+        key: key.to_owned(),
+        error_code: match error {
+            EvaluationError::NotAFlag | EvaluationError::Invalid(_) => "PARSE_ERROR",
+            EvaluationError::UnknownVariant(_)
+            | EvaluationError::NotANumber
+            | EvaluationError::NotAnArray
+            | EvaluationError::OverBudget => "GENERAL",
+        },
+        error_details: error.to_string(),
+    })?;
+    Ok(Evaluated {
+        key: key.to_owned(),
+        value: resolution.value,
+        variant: resolution.variant,
+        reason: match resolution.reason {
+            Reason::Static => "STATIC",
+            Reason::TargetingMatch => "TARGETING_MATCH",
+            Reason::Default => "DEFAULT",
+            Reason::Disabled => "DISABLED",
+        },
+        metadata: resolution.metadata,
+    })
+}
+
+/// Whether `If-None-Match` lists `tag`. A proxy that compresses a response makes its tag weak.
+fn is_cached(headers: &HeaderMap, tag: &str) -> bool {
+    headers
+        .get_all(IF_NONE_MATCH)
+        .iter()
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|tags| tags.split(','))
+        .any(|known| known.trim().trim_start_matches("W/") == tag)
+}
+
 /// The configuration of the client, and its revision.
 async fn configuration(
     rest: &Rest,
@@ -89,9 +188,9 @@ async fn configuration(
 ) -> Result<(Revision, Effective), Problem> {
     let selection = Selection {
         client: request.client(),
-        ..Selection::of(set, &mut Query::default())?
+        ..selection_of(set, &mut Query::default())?
     };
-    let (revision, pointers) = Pointers::read(rest, caller, &selection, Revision::ZERO).await?;
+    let (revision, pointers) = read_pointers(rest, caller, &selection, Revision::ZERO).await?;
     Ok((
         revision,
         Effective::read(rest, caller, &selection, pointers.versions(&selection)).await?,
@@ -111,19 +210,29 @@ async fn configuration(
     request_body = EvaluationRequest,
     responses(
         (status = 200, description = "The value of the flag", body = Evaluated),
-        (status = 400, description = "The evaluation failed, or the request is invalid", content(
+        (status = 400, description = "The item is no flag, its rule failed, or the request is invalid", content(
             (NotEvaluated = "application/json"),
             (ProblemDocument = "application/problem+json"),
         )),
         (status = 404, description = "There is no such flag", body = NotEvaluated),
-        (status = 422, description = "The item is not a flag, because it is not an object", body = NotEvaluated),
     )
 )]
 pub(crate) async fn evaluate_one(
     State(rest): State<Rest>,
     Call(caller, ItemPath { set, key }): Call<ItemPath>,
-    Json(request): Json<EvaluationRequest>,
+    body: Result<Json<EvaluationRequest>, Problem>,
 ) -> Result<Response, Problem> {
+    let request = match body.and_then(EvaluationRequest::checked) {
+        Err(problem) if problem.kind() == Kind::InvalidRequest => {
+            let failure = NotEvaluated {
+                key,
+                error_code: INVALID_CONTEXT,
+                error_details: problem.detail().to_owned(),
+            };
+            return Ok((StatusCode::BAD_REQUEST, json_response(&failure)).into_response());
+        }
+        request => request?,
+    };
     let namespace = set.namespace.clone();
     let (_, effective) = configuration(&rest, &caller, set, &request).await?;
     let Some((_, item)) = effective.items().get(key.as_str()).copied() else {
@@ -134,27 +243,17 @@ pub(crate) async fn evaluate_one(
         };
         return Ok((StatusCode::NOT_FOUND, json_response(&missing)).into_response());
     };
-    let answer = || {
-        if !plain(item).is_object() {
-            let wrong = NotEvaluated {
-                key,
-                error_code: "PARSE_ERROR",
-                error_details: EXPECTED.to_owned(),
-            };
-            return (StatusCode::UNPROCESSABLE_ENTITY, json_response(&wrong)).into_response();
-        }
-        match evaluate(
-            &key,
-            item,
-            &mut Context::new(request.context, rest.handle.wall_clock_ms() / 1000),
-        ) {
-            Ok(evaluated) => json_response(&evaluated),
-            Err(error) => (StatusCode::BAD_REQUEST, json_response(&error)).into_response(),
-        }
+    let response = || match evaluate(
+        &key,
+        item,
+        &mut Context::new(request.context, rest.handle.wall_clock_ms() / 1000),
+    ) {
+        Ok(evaluated) => json_response(&evaluated),
+        Err(error) => (StatusCode::BAD_REQUEST, json_response(&error)).into_response(),
     };
     Ok(rest
         .rendering
-        .run(&namespace, item.value.len(), answer)
+        .run(&namespace, item.value.len(), response)
         .await)
 }
 
@@ -166,6 +265,8 @@ pub(crate) async fn evaluate_one(
     tag = "configuration",
     params(
         SetParams,
+        ("flagConfigEtag" = Option<String>, Query, description = "Accepted and ignored"),
+        ("flagConfigLastModified" = Option<String>, Query, description = "Accepted and ignored"),
         ("If-None-Match" = Option<String>, Header, description = "The ETag of the client's copy"),
     ),
     request_body = EvaluationRequest,
@@ -173,17 +274,37 @@ pub(crate) async fn evaluate_one(
         (status = 200, description = "The value of each flag", body = BulkEvaluation,
             headers(("ETag" = String, description = "Identifies these values"))),
         (status = 304, description = "The values have not changed"),
+        (status = 400, description = "The request is invalid", content(
+            (BulkEvaluationFailure = "application/json"),
+            (ProblemDocument = "application/problem+json"),
+        )),
     )
 )]
 pub(crate) async fn evaluate_all(
     State(rest): State<Rest>,
-    Call(caller, SetPath(set)): Call<SetPath>,
+    caller: Caller,
+    SetPath(set): SetPath,
+    mut query: Query,
     headers: HeaderMap,
-    Json(request): Json<EvaluationRequest>,
+    body: Result<Json<EvaluationRequest>, Problem>,
 ) -> Result<Response, Problem> {
+    // Providers send these to get past caches. Each evaluation here reads the newest release.
+    query.bytes("flagConfigEtag");
+    query.bytes("flagConfigLastModified");
+    query.finish()?;
+    let request = match body.and_then(EvaluationRequest::checked) {
+        Err(problem) if problem.kind() == Kind::InvalidRequest => {
+            let failure = BulkEvaluationFailure {
+                error_code: INVALID_CONTEXT,
+                error_details: problem.detail().to_owned(),
+            };
+            return Ok((StatusCode::BAD_REQUEST, json_response(&failure)).into_response());
+        }
+        request => request?,
+    };
     let (revision, effective) = configuration(&rest, &caller, set.clone(), &request).await?;
     effective.check_memory()?;
-    let answer = || {
+    let response = || {
         let mut context = Context::new(request.context, rest.handle.wall_clock_ms() / 1000);
         let flags = effective
             .items()
@@ -197,10 +318,7 @@ pub(crate) async fn evaluate_all(
         // The ETag covers the values, not the release: two releases with the same values are equal
         // to the client.
         let tag = tag_of(serde_json::to_vec(&flags).expect("flags are JSON"));
-        let known = headers
-            .get(IF_NONE_MATCH)
-            .and_then(|value| value.to_str().ok());
-        if known.is_some_and(|known| known.split(',').any(|known| known.trim() == tag)) {
+        if is_cached(&headers, &tag) {
             return (tag, StatusCode::NOT_MODIFIED.into_response());
         }
         let since = Cursor {
@@ -217,7 +335,7 @@ pub(crate) async fn evaluate_all(
     };
     let (tag, mut response) = rest
         .rendering
-        .run(&set.namespace, effective.size(), answer)
+        .run(&set.namespace, effective.size(), response)
         .await;
     let headers = response.headers_mut();
     headers.insert(

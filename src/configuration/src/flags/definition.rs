@@ -1,0 +1,226 @@
+//! Tells flags from ordinary items, and parses their definitions.
+
+use std::mem::discriminant;
+
+use recipes::config::Item;
+use serde_json::{Map, Value};
+
+use super::error::InvalidFlag;
+use super::rule::{Expected, Rule};
+use crate::item::{is_json, plain};
+use crate::secret::is_sealed;
+
+/// A valid flag in the format of flagd.
+pub(super) struct Definition<'a> {
+    pub(super) is_enabled: bool,
+    pub(super) variants: &'a Map<String, Value>,
+    pub(super) default_variant: Option<&'a str>,
+    pub(super) targeting: Option<Rule<'a>>,
+    pub(super) metadata: Option<&'a Map<String, Value>>,
+}
+
+/// Whether an item is meant as a flag, valid or not. A secret never is.
+///
+/// A JSON boolean is a flag. So is an object with two of these three: an object `variants`, a
+/// `defaultVariant`, and a `state` that is `ENABLED` or `DISABLED` in any case. One alone is common
+/// in ordinary values, and a flag with one typing error still has two.
+#[must_use]
+pub fn is_flag(item: &Item) -> bool {
+    flag_json(item).is_some()
+}
+
+/// Checks the item `key` before it is written. An item that [is no flag](is_flag) passes.
+///
+/// # Errors
+///
+/// The item is a flag with a mistake. Refuse the write, and show the error to the author.
+pub fn check(key: &str, item: &Item) -> Result<(), InvalidFlag> {
+    if let Some(json) = flag_json(item).filter(Value::is_object) {
+        Definition::parse(&json).map_err(|error| error.within(key))?;
+    }
+    Ok(())
+}
+
+/// The value of an item, if it is a flag.
+pub(super) fn flag_json(item: &Item) -> Option<Value> {
+    if !is_json(item) || is_sealed(&item.value) {
+        return None;
+    }
+    let json = plain(item);
+    let state = json["state"].as_str().unwrap_or_default();
+    let signs = [
+        json["variants"].is_object(),
+        json.get("defaultVariant").is_some(),
+        state.eq_ignore_ascii_case("ENABLED") || state.eq_ignore_ascii_case("DISABLED"),
+    ];
+    let is_definition = signs.into_iter().filter(|sign| *sign).count() >= 2;
+    (json.is_boolean() || is_definition).then_some(json)
+}
+
+impl<'a> Definition<'a> {
+    pub(super) fn parse(json: &'a Value) -> Result<Self, InvalidFlag> {
+        let variants = member(json, "variants", parse_variants)?;
+        Ok(Self {
+            is_enabled: member(json, "state", parse_state)?,
+            variants,
+            default_variant: member(json, "defaultVariant", |name| parse_default(name, variants))?,
+            targeting: member(json, "targeting", |rule| parse_targeting(rule, variants))?,
+            metadata: member(json, "metadata", parse_metadata)?,
+        })
+    }
+}
+
+/// Parses a member of an object. An absent member is null.
+fn member<'a, T>(
+    object: &'a Value,
+    name: &str,
+    parse: impl FnOnce(&'a Value) -> Result<T, InvalidFlag>,
+) -> Result<T, InvalidFlag> {
+    parse(&object[name]).map_err(|error| error.within(name))
+}
+
+fn parse_state(json: &Value) -> Result<bool, InvalidFlag> {
+    match json.as_str() {
+        Some("ENABLED") => Ok(true),
+        Some("DISABLED") => Ok(false),
+        _ => Err(InvalidFlag::new("expected \"ENABLED\" or \"DISABLED\"")),
+    }
+}
+
+/// A client asks for a flag of one type, and OFREP has no type for null or arrays.
+fn parse_variants(json: &Value) -> Result<&Map<String, Value>, InvalidFlag> {
+    let variants = json
+        .as_object()
+        .filter(|variants| !variants.is_empty())
+        .ok_or_else(|| InvalidFlag::new("expected an object with at least one variant"))?;
+    let first_type = variants.values().next().map(discriminant);
+    for (name, value) in variants {
+        if value.is_null() || value.is_array() || Some(discriminant(value)) != first_type {
+            let detail = "variants are all booleans, all strings, all numbers or all objects";
+            return Err(InvalidFlag::new(detail).within(name));
+        }
+    }
+    Ok(variants)
+}
+
+fn parse_default<'a>(
+    json: &'a Value,
+    variants: &Map<String, Value>,
+) -> Result<Option<&'a str>, InvalidFlag> {
+    match json {
+        Value::Null => Ok(None),
+        Value::String(name) if variants.contains_key(name) => Ok(Some(name)),
+        _ => Err(InvalidFlag::new("expected the name of a variant, or null")),
+    }
+}
+
+fn parse_targeting<'a>(
+    json: &'a Value,
+    variants: &Map<String, Value>,
+) -> Result<Option<Rule<'a>>, InvalidFlag> {
+    match json {
+        Value::Null => Ok(None),
+        Value::Object(members) if members.is_empty() => Ok(None),
+        Value::Object(_) => Rule::parse(json, Expected::Variant(variants)).map(Some),
+        _ => Err(InvalidFlag::new("expected an object with one operator")),
+    }
+}
+
+fn parse_metadata(json: &Value) -> Result<Option<&Map<String, Value>>, InvalidFlag> {
+    let metadata = match json {
+        Value::Null => return Ok(None),
+        Value::Object(metadata) => metadata,
+        _ => return Err(InvalidFlag::new("expected an object")),
+    };
+    for (name, value) in metadata {
+        if !matches!(value, Value::Bool(_) | Value::String(_) | Value::Number(_)) {
+            return Err(InvalidFlag::new("expected a boolean, a string or a number").within(name));
+        }
+    }
+    Ok(Some(metadata))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::item::of_plain;
+
+    /// Where the mistake is, after `member` of a valid flag was set to `value`.
+    fn pointer(member: &str, value: &Value) -> Option<String> {
+        let mut flag = json!({"state": "DISABLED", "variants": {"on": 1}, "defaultVariant": "on"});
+        flag[member] = value.clone();
+        Some(check("a/b~", &of_plain(&flag)).err()?.pointer)
+    }
+
+    #[test]
+    fn a_mistake_in_a_member_has_its_pointer() {
+        for (member, value, below) in [
+            ("state", json!("enabled"), ""),
+            ("state", json!(null), ""),
+            ("variants", json!(["on"]), ""),
+            ("variants", json!({}), ""),
+            ("variants", json!({"off": false, "on": "true"}), "/on"),
+            ("variants", json!({"on": null}), "/on"),
+            ("defaultVariant", json!("of"), ""),
+            ("metadata", json!({"team": {}}), "/team"),
+            ("targeting", json!("on"), ""),
+        ] {
+            let expected = format!("/a~1b~0/{member}{below}");
+            assert_eq!(pointer(member, &value), Some(expected), "{value}");
+        }
+    }
+
+    #[test]
+    fn a_mistake_in_a_rule_has_its_pointer() {
+        let x = json!({"var": "x"});
+        for (rule, below) in [
+            (json!({"$ref": "others"}), ""),
+            (json!({"==": [1, 1], "!": 1}), ""),
+            (json!({"if": [false, {"regex": []}]}), "/if/1"),
+            (json!({"if": [x, "on", "of"]}), "/if/2"),
+            (json!({"!": {"==": [x]}}), "/!/=="),
+            (json!({"==": [x, ["a", "b"]]}), "/==/1"),
+            (json!({"in": [x, 5]}), "/in/1"),
+            (json!({"in": [x, [1, {}]]}), "/in/1/1"),
+            (json!({"/": [x, 0]}), "/~1/1"),
+            (json!({"+": "one"}), "/+"),
+            (json!({"some": ["groups", x]}), "/some/0"),
+            (json!({"reduce": [x, x]}), "/reduce"),
+            (json!({"missing_some": x}), "/missing_some"),
+            (json!({"var": "../../x"}), "/var"),
+            (json!({"starts_with": [x, 1]}), "/starts_with/1"),
+            (json!({"sem_ver": [x, "==", "1.0.0"]}), "/sem_ver/1"),
+            (json!({"sem_ver": [x, "=", "1.x"]}), "/sem_ver/2"),
+            (json!({"fractional": [x]}), "/fractional"),
+            (json!({"fractional": [x, "on"]}), "/fractional/1"),
+            (json!({"fractional": [[]]}), "/fractional/0"),
+            (json!({"fractional": [["of", 1]]}), "/fractional/0/0"),
+            (json!({"fractional": [["on", 33.3]]}), "/fractional/0/1"),
+            (
+                json!({"fractional": [["on", i32::MAX], ["on"]]}),
+                "/fractional",
+            ),
+        ] {
+            let expected = format!("/a~1b~0/targeting{below}");
+            assert_eq!(pointer("targeting", &rule), Some(expected), "{rule}");
+        }
+    }
+
+    #[test]
+    fn ordinary_values_are_no_flags() {
+        for value in [
+            json!(7),
+            json!("true"),
+            json!([true]),
+            json!({"variants": {"red": [1]}, "state": "Texas"}),
+            json!({"variants": ["red", "blue"], "defaultVariant": "red"}),
+            json!({"state": "ENABLED", "targeting": {"country": "DE"}}),
+        ] {
+            let item = of_plain(&value);
+            assert!(!is_flag(&item), "{value}");
+            assert_eq!(check("key", &item), Ok(()), "{value}");
+        }
+    }
+}

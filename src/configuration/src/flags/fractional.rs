@@ -1,0 +1,133 @@
+//! flagd's `fractional`: a pseudorandom variant, in proportion to weights. The same key always gets
+//! the same variant.
+//!
+//! ```text
+//! {"fractional": [key, [variant, weight], …]}
+//! position = murmur3_32(cbor(key)) × sum of weights / 2³²
+//! ```
+//!
+//! flagd chooses the same variant since its version 0.18. Older evaluators hash the key without
+//! CBOR.
+
+use serde_json::{Value, json};
+
+use super::coercion::whole_number;
+
+/// Largest sum of weights, as in flagd.
+pub(super) const WEIGHTS_MAX: u64 = i32::MAX as u64;
+
+/// The index of the weight in whose range `key` falls. `None` if the key cannot be hashed, or the
+/// sum of the weights is 0 or too large.
+pub(super) fn choose(key: &Value, weights: &[u64]) -> Option<usize> {
+    let total: u64 = weights.iter().sum();
+    if total > WEIGHTS_MAX {
+        return None;
+    }
+    let position = (u64::from(murmur3(&encode(key)?)) * total) >> 32;
+    let mut end = 0;
+    weights.iter().position(|weight| {
+        end += weight;
+        position < end
+    })
+}
+
+/// A weight is an integer up to [`WEIGHTS_MAX`]. A negative one counts as 0, as in flagd.
+pub(super) fn to_weight(value: &Value) -> Option<u64> {
+    let weight = u64::try_from(whole_number(value)?.max(0)).ok()?;
+    (weight <= WEIGHTS_MAX).then_some(weight)
+}
+
+/// The key of a rule that names none: the flag and the `targetingKey`. Null without the latter.
+pub(super) fn default_key(context: &Value) -> Value {
+    let targeting_key = context["targetingKey"]
+        .as_str()
+        .filter(|key| !key.is_empty());
+    targeting_key.map_or(Value::Null, |key| {
+        json!([context["$flagd"]["flagKey"], key])
+    })
+}
+
+/// The key in canonical CBOR. Fractions, objects and null cannot be keys.
+fn encode(key: &Value) -> Option<Vec<u8>> {
+    let head = |major: u8, number: u64| -> Vec<u8> {
+        let number = number.to_be_bytes();
+        match number {
+            [0, 0, 0, 0, 0, 0, 0, short @ 0..24] => vec![major << 5 | short],
+            [0, 0, 0, 0, 0, 0, 0, _] => [&[major << 5 | 24], &number[7..]].concat(),
+            [0, 0, 0, 0, 0, 0, ..] => [&[major << 5 | 25], &number[6..]].concat(),
+            [0, 0, 0, 0, ..] => [&[major << 5 | 26], &number[4..]].concat(),
+            _ => [&[major << 5 | 27], &number[..]].concat(),
+        }
+    };
+    match key {
+        Value::Bool(value) => Some(vec![0xf4 | u8::from(*value)]),
+        Value::Number(_) => match whole_number(key)? {
+            negative @ ..0 => Some(head(1, u64::try_from(-1 - negative).ok()?)),
+            number => Some(head(0, u64::try_from(number).ok()?)),
+        },
+        Value::String(text) => {
+            Some([head(3, text.len() as u64), text.as_bytes().to_vec()].concat())
+        }
+        Value::Array(parts) => {
+            let encoded = parts.iter().map(encode).collect::<Option<Vec<_>>>()?;
+            Some([head(4, parts.len() as u64), encoded.concat()].concat())
+        }
+        Value::Null | Value::Object(_) => None,
+    }
+}
+
+/// The 32-bit MurmurHash3 with seed 0.
+fn murmur3(bytes: &[u8]) -> u32 {
+    let mix = |block: u32| {
+        block
+            .wrapping_mul(0xcc9e_2d51)
+            .rotate_left(15)
+            .wrapping_mul(0x1b87_3593)
+    };
+    let (blocks, rest) = bytes.as_chunks::<4>();
+    let hash = blocks.iter().fold(0_u32, |hash, block| {
+        (hash ^ mix(u32::from_le_bytes(*block)))
+            .rotate_left(13)
+            .wrapping_mul(5)
+            .wrapping_add(0xe654_6b64)
+    });
+    let rest = rest
+        .iter()
+        .rev()
+        .fold(0, |block, byte| block << 8 | u32::from(*byte));
+    #[expect(clippy::cast_possible_truncation, reason = "lengths count modulo 2^32")]
+    let mut hash = hash ^ mix(rest) ^ bytes.len() as u32;
+    hash = (hash ^ hash >> 16).wrapping_mul(0x85eb_ca6b);
+    hash = (hash ^ hash >> 13).wrapping_mul(0xc2b2_ae35);
+    hash ^ hash >> 16
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_encoded_in_canonical_cbor() {
+        for (key, encoded) in [
+            (json!("a"), "6161"),
+            (json!("x".repeat(24)), &*format!("7818{}", "78".repeat(24))),
+            (json!(23), "17"),
+            (json!(23.0), "17"),
+            (json!(1000), "1903e8"),
+            (json!(-500), "3901f3"),
+            (json!(1_000_000_000_000_u64), "1b000000e8d4a51000"),
+            (json!([true, "a"]), "82f56161"),
+        ] {
+            let hexadecimal: String = encode(&key)
+                .unwrap()
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect();
+            assert_eq!(hexadecimal, encoded, "{key}");
+        }
+        assert_eq!(
+            [json!(null), json!(1.5), json!({})].map(|key| encode(&key)),
+            [None, None, None]
+        );
+    }
+}

@@ -1,0 +1,113 @@
+//! Feature flags: the check of each write, and the details of OFREP.
+
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::support::RestMember;
+
+const SET: &str = "/v1/configs/shop/prod";
+const JSON: (&str, &str) = ("content-type", "application/json");
+
+fn flag(targeting: &Value) -> Value {
+    json!({"state": "ENABLED", "variants": {"on": true}, "targeting": targeting})
+}
+
+#[tokio::test]
+async fn each_write_refuses_an_invalid_flag_with_its_pointer() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let invalid = flag(&json!({"if": [{"regex": []}, "on"]}));
+    let items = json!({"new/checkout": invalid, "pool": 7});
+    let release = json!({"changes": items});
+    let import = json!({"sets": [
+        {"app": "shop", "env": "dev", "values": {"pool": 7}},
+        {"app": "shop", "env": "prod", "values": items},
+    ]});
+    let revision = member.handle().revision();
+    for (method, path, body) in [
+        (Method::PUT, "/shop/prod/draft/new/checkout", &invalid),
+        (Method::PATCH, "/shop/prod/draft", &items),
+        (Method::POST, "/shop/prod/releases", &release),
+        (Method::POST, "/shop/prod/releases?dry_run=true", &release),
+        (Method::POST, "/shop/default/releases", &release),
+        (Method::POST, ":import", &import),
+    ] {
+        let path = format!("/v1/configs{path}");
+        let response = client.call(method, &path, &[JSON], body.to_string()).await;
+        let error = &response.problem(422, "invalid-flag")["errors"][0];
+        assert_eq!(error["pointer"], "/new~1checkout/targeting/if/0", "{path}");
+        assert_eq!(error["detail"], r#"there is no operator "regex""#);
+    }
+    assert_eq!(member.handle().revision(), revision, "nothing was written");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_release_checks_flags_that_were_written_as_keys() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    client
+        .put(&format!("{SET}/draft/checkout"), "true")
+        .await
+        .expect(201);
+    let key = "/v1/kv/%2Fdefault%2Fconfig%2Fshop%2Fprod%2Fitems%2Fcheckout";
+    let invalid = flag(&json!({"regex": []}));
+    client.put(key, &invalid.to_string()).await.expect(200);
+    let response = client.post(&format!("{SET}/releases"), "{}").await;
+    response.problem(422, "invalid-flag");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_bulk_evaluation_has_booleans_and_failed_flags() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let release = json!({"changes": {
+        "dark": false,
+        "failing": flag(&json!({"cat": ["o", "f"]})),
+        "shirt": {"variants": ["red", "blue"]},
+    }});
+    client
+        .post(&format!("{SET}/releases"), &release.to_string())
+        .await
+        .expect(201);
+    let flags = format!("{SET}/ofrep/v1/evaluate/flags");
+    let dark = client.post(&format!("{flags}/dark"), "").await.expect(200);
+    assert_eq!(
+        dark,
+        json!({"key": "dark", "value": false, "reason": "STATIC"})
+    );
+    let failing = client
+        .post(&format!("{flags}/failing"), "")
+        .await
+        .expect(400);
+    assert_eq!(failing["errorCode"], "GENERAL");
+
+    let refetch = format!("{flags}?flagConfigEtag=a&flagConfigLastModified=1");
+    let all = client.post(&refetch, "").await;
+    assert_eq!(all.expect(200)["flags"], json!([dark, failing]));
+    let weak = format!("W/{}", all.header("etag"));
+    let cached = client
+        .call(Method::POST, &flags, &[("if-none-match", &weak)], "")
+        .await;
+    assert_eq!(cached.status, 304);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_malformed_request_gets_the_error_of_ofrep() {
+    let member = RestMember::start().await;
+    let flags = format!("{SET}/ofrep/v1/evaluate/flags");
+    for body in ["{", r#"{"context":7}"#, r#"{"context":{"targetingKey":7}}"#] {
+        let one = member
+            .client
+            .post(&format!("{flags}/a"), body)
+            .await
+            .expect(400);
+        assert_eq!(one["key"], "a");
+        assert_eq!(one["errorCode"], "INVALID_CONTEXT");
+        let all = member.client.post(&flags, body).await.expect(400);
+        assert_eq!(all["errorCode"], "INVALID_CONTEXT");
+    }
+    member.stop().await;
+}
