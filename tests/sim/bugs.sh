@@ -21,7 +21,7 @@ while read -r bug; do
     if output=$(QUORATE_BUG=$bug simulate no_seed -- --nocapture 2>&1 </dev/null); then
         result="not found in $QUORATE_SIM_SEEDS seeds"
         status=1
-    elif ! result=$(grep -m 1 -oE 'seed [0-9]+: .*' <<<"$output"); then
+    elif ! result=$(grep -oE 'seed [0-9]+: .*' <<<"$output" | sort -k 2n | sed -n 1p); then
         result="the simulation itself failed: $(tail -n 20 <<<"$output")"
         status=1
     fi

@@ -192,7 +192,6 @@ impl Config {
         };
         #[cfg(feature = "seeded-bugs")]
         let config = openraft::Config {
-            enable_leader_restore: Some(model::seeded_bug("restored leader")),
             enable_pre_vote: Some(!model::seeded_bug("election without a pre-vote")),
             ..config
         };

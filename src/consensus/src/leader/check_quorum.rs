@@ -3,11 +3,11 @@
 //!
 //! A follower with a leader votes for no other candidate. If a leader reaches only one follower,
 //! and the others need that follower's vote, no entry could ever be committed. So a leader without
-//! an answer from a quorum for an election timeout, like in etcd, sends no heartbeats for longer
+//! a response from a quorum for an election timeout, like in etcd, sends no heartbeats for longer
 //! than its followers wait. Then it tries again for as long, and so on.
 //!
 //! openraft has such a rule, but applies it as soon as its lease ends, in less than a third of that
-//! time. Then every late answer of a needed follower, for example during a slow sync, would cause
+//! time. Then every late answer of a needed follower, for example on a congested link, would cause
 //! an election.
 
 use std::sync::Arc;
@@ -21,48 +21,48 @@ use tokio::time::Instant;
 pub(crate) struct CheckQuorum {
     /// Whether this member sends no heartbeats as a leader.
     pub(crate) pause: Arc<AtomicBool>,
-    /// Time that a leader continues without an answer from a quorum.
+    /// Time that a leader continues without a response from a quorum.
     pub(crate) timeout: Duration,
     /// Length of a pause, and of the heartbeats between two pauses: longer than a follower waits
     /// before an election.
-    pub(crate) turn: Duration,
+    pub(crate) round: Duration,
     /// The term in which this member leads, and the time at which that was first seen.
     leads: Option<(u64, Instant)>,
 }
 
 impl CheckQuorum {
-    pub(crate) fn new(pause: Arc<AtomicBool>, timeout: Duration, turn: Duration) -> Self {
+    pub(crate) fn new(pause: Arc<AtomicBool>, timeout: Duration, round: Duration) -> Self {
         Self {
             pause,
             timeout,
-            turn,
+            round,
             leads: None,
         }
     }
 
     /// Updates the decision. `leads` is the term in which this member leads others, if it does.
-    /// `unanswered` is the time since the last message that a quorum has answered, if there was
+    /// `unacknowledged` is the time since the last message that a quorum has answered, if there was
     /// one.
-    pub(crate) fn look(&mut self, leads: Option<u64>, unanswered: Option<Duration>) {
+    pub(crate) fn check(&mut self, leads: Option<u64>, unacknowledged: Option<Duration>) {
         let known = self.leads;
         self.leads = leads.map(|term| {
             known
                 .filter(|known| known.0 == term)
                 .unwrap_or_else(|| (term, Instant::now()))
         });
-        let is_on = self
-            .leads
-            .is_some_and(|(_, since)| self.pauses(unanswered.unwrap_or_else(|| since.elapsed())));
+        let is_on = self.leads.is_some_and(|(_, since)| {
+            self.pauses(unacknowledged.unwrap_or_else(|| since.elapsed()))
+        });
         self.pause.store(is_on, Ordering::Relaxed);
     }
 
-    fn pauses(&self, unanswered: Duration) -> bool {
+    fn pauses(&self, unacknowledged: Duration) -> bool {
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("leader without patience") {
-            return unanswered > self.timeout / 3;
+            return unacknowledged > self.timeout / 3;
         }
-        let over = unanswered.checked_sub(self.timeout);
-        over.is_some_and(|over| (over.as_nanos() / self.turn.as_nanos().max(1)).is_multiple_of(2))
+        let over = unacknowledged.checked_sub(self.timeout);
+        over.is_some_and(|over| (over.as_nanos() / self.round.as_nanos().max(1)).is_multiple_of(2))
     }
 }
 
@@ -75,14 +75,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_without_answers_goes_on_for_a_while_and_is_then_silent_by_turns() {
+    async fn a_leader_without_responses_goes_on_for_a_while_and_is_then_silent_by_turns() {
         let pause = Arc::<AtomicBool>::default();
         let mut watch = CheckQuorum::new(pause.clone(), ms(1000), ms(700));
-        let mut kept = |leads, unanswered| {
-            watch.look(leads, unanswered);
+        let mut kept = |leads, unacknowledged| {
+            watch.check(leads, unacknowledged);
             pause.load(Ordering::Relaxed)
         };
-        for (unanswered, expected) in [
+        for (unacknowledged, expected) in [
             (0, false),
             (999, false),
             (1000, true),
@@ -91,9 +91,9 @@ mod tests {
             (2400, true),
         ] {
             assert_eq!(
-                kept(Some(1), Some(ms(unanswered))),
+                kept(Some(1), Some(ms(unacknowledged))),
                 expected,
-                "{unanswered} ms without an answer"
+                "{unacknowledged} ms without a response"
             );
         }
         assert!(
@@ -103,18 +103,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_that_was_never_answered_has_its_time_from_when_it_began() {
+    async fn a_leader_that_was_never_acknowledged_has_its_time_from_when_it_began() {
         let pause = Arc::<AtomicBool>::default();
         let mut watch = CheckQuorum::new(pause.clone(), ms(1000), ms(700));
-        watch.look(Some(1), None);
+        watch.check(Some(1), None);
         tokio::time::advance(ms(1000)).await;
-        watch.look(Some(2), None);
+        watch.check(Some(2), None);
         assert!(
             !pause.load(Ordering::Relaxed),
             "the time begins again in a later term"
         );
         tokio::time::advance(ms(1000)).await;
-        watch.look(Some(2), None);
+        watch.check(Some(2), None);
         assert!(pause.load(Ordering::Relaxed));
     }
 }

@@ -1,18 +1,18 @@
 //! A disconnected member does not depose the leader, neither after its return nor with messages
 //! that arrive before. Term and leader stay the same, and the other members accept writes all the
-//! time, although one of their disks stalls now and then.
+//! time, although one of their disks or links stalls now and then.
 
 use std::time::Duration;
 
+use testkit::Rng;
+use testkit::checker::history::{Op, Outcome, Request};
 use tokio::time::{Instant, sleep};
 
-use crate::checker::history::{Op, Outcome, Request};
-use crate::clients::ask;
+use crate::clients::send_request;
 use crate::cluster::Cluster;
-use crate::disk::{HEALTHY, Pace};
-use crate::network::Place;
+use crate::disk::{HEALTHY, SyncSpeed};
+use crate::network::NodeIndex;
 use crate::recording::Recording;
-use crate::rng::Rng;
 use crate::trace::{trace, violation};
 
 /// Time for which the member is disconnected: longer than twenty elections.
@@ -21,16 +21,18 @@ const APART: Duration = Duration::from_secs(12);
 /// Time after the return in which the member could depose the leader.
 const TOGETHER: Duration = Duration::from_secs(3);
 
-/// Duration of a disk stall. Meanwhile the member answers no heartbeats, and the leader must
-/// tolerate that for an election timeout. The stall is long enough for a follower to start an
-/// election if its leader becomes silent after a third of it.
+/// Duration of a disk stall. Meanwhile the member responds to heartbeats, but not to entries.
 const STALL: Duration = Duration::from_millis(850);
 
+/// Time for which a follower's responses are delayed. The leader must tolerate that for an election
+/// timeout. The delay is longer than openraft's lease, which is about a third of it.
+const RESPONSE_DELAY: Duration = Duration::from_millis(600);
+
 /// Timeout of a write. It is longer than a disk stall.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Disconnects a follower in one or both directions, and checks the invariant.
-pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
+pub(crate) async fn check(seed: u64, cluster: &Cluster, recording: &Recording) {
     let mut rng = Rng::for_part(seed, "apart");
     let before = leader(cluster);
     // A transfer that the nemesis has requested may be about to end.
@@ -38,10 +40,10 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
     let Some((leader, term)) = leader(cluster).filter(|now| Some(*now) == before) else {
         return;
     };
-    let followers: Vec<Place> = cluster
-        .places()
+    let followers: Vec<NodeIndex> = cluster
+        .nodes()
         .into_iter()
-        .filter(|place| *place != leader)
+        .filter(|node| *node != leader)
         .collect();
     if followers.len() < 2 {
         return;
@@ -53,7 +55,7 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
     let others = if rng.once_in(2) {
         vec![leader]
     } else {
-        cluster.places()
+        cluster.nodes()
     };
     trace!(
         cluster.trace,
@@ -67,10 +69,10 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
             .network
             .set(apart, other, |link| link.is_cut = outward);
     }
-    let needed: Vec<Place> = cluster
-        .places()
+    let needed: Vec<NodeIndex> = cluster
+        .nodes()
         .into_iter()
-        .filter(|place| *place != apart)
+        .filter(|node| *node != apart)
         .collect();
     let end = Instant::now() + APART;
     let mut nth = 0;
@@ -81,17 +83,22 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
             value: format!("apart-{nth}"),
             lease: 0,
         };
-        let write = ask(
+        let write = send_request(
             cluster,
             recording,
             "apart",
             leader,
             Request::one(op),
-            PATIENCE,
+            TIMEOUT,
         );
         let stalled = rng.once_in(4).then(|| rng.pick(&needed));
-        let (outcome, ()) = tokio::join!(write, stall(cluster, stalled));
-        if !matches!(outcome, Outcome::Answered(_)) {
+        let delayed = stalled.filter(|member| *member != leader && rng.once_in(2));
+        let (outcome, (), ()) = tokio::join!(
+            write,
+            stall(cluster, stalled),
+            delay_responses(cluster, delayed, leader)
+        );
+        if !matches!(outcome, Outcome::Completed(_)) {
             violation!(
                 cluster.trace,
                 "stable leader",
@@ -102,33 +109,43 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
     }
     cluster.network.heal();
     sleep(TOGETHER).await;
-    for (place, process) in cluster.processes() {
+    for (node, process) in cluster.processes() {
         let status = process.handle.status();
-        let now = status.leader.and_then(|id| cluster.place_of(id));
+        let now = status.leader.and_then(|id| cluster.node_of(id));
         if status.term.get() != term || now != Some(leader) {
             let now_term = status.term.get();
             let back = apart;
             violation!(
                 cluster.trace,
                 "stable leader",
-                "{leader} led term {term} before {back} returned; {place} reports {now:?} in {now_term}"
+                "{leader} led term {term} before {back} returned; {node} reports {now:?} in {now_term}"
             );
         }
     }
 }
 
 /// Stalls a disk for a moment.
-async fn stall(cluster: &Cluster, place: Option<Place>) {
-    if let Some((place, disk)) = place.and_then(|place| Some((place, cluster.disk(place)?))) {
-        trace!(cluster.trace, "the disk of {place} stalls for {STALL:?}");
-        disk.set_pace(Pace::Frozen);
+async fn stall(cluster: &Cluster, node: Option<NodeIndex>) {
+    if let Some((node, disk)) = node.and_then(|node| Some((node, cluster.disk(node)?))) {
+        trace!(cluster.trace, "the disk of {node} stalls for {STALL:?}");
+        disk.set_pace(SyncSpeed::Frozen);
         sleep(STALL).await;
         disk.set_pace(HEALTHY);
     }
 }
 
+/// Cuts the link from a follower to its leader for a moment.
+async fn delay_responses(cluster: &Cluster, follower: Option<NodeIndex>, leader: NodeIndex) {
+    let Some(follower) = follower else { return };
+    trace!(cluster.trace, "the responses of {follower} are delayed");
+    let network = &cluster.network;
+    network.set(follower, leader, |link| link.is_cut = true);
+    sleep(RESPONSE_DELAY).await;
+    network.set(follower, leader, |link| link.is_cut = false);
+}
+
 /// Returns the leader and the term if all members report the same.
-pub(super) fn leader(cluster: &Cluster) -> Option<(Place, u64)> {
+pub(super) fn leader(cluster: &Cluster) -> Option<(NodeIndex, u64)> {
     let statuses: Vec<_> = cluster
         .processes()
         .iter()
@@ -138,6 +155,6 @@ pub(super) fn leader(cluster: &Cluster) -> Option<(Place, u64)> {
     let is_same = statuses
         .iter()
         .all(|status| (status.leader, status.term) == (first.leader, first.term));
-    let place = cluster.place_of(first.leader?)?;
-    is_same.then_some((place, first.term.get()))
+    let node = cluster.node_of(first.leader?)?;
+    is_same.then_some((node, first.term.get()))
 }
