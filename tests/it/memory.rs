@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::{Map, json};
+use serde_json::json;
 
 use crate::cluster::http::request;
 use crate::server::{Server, fresh};
@@ -13,14 +13,14 @@ const IDLE_KIB_MAX: u64 = 24 * 1024;
 
 /// Time limit. The allocator returns the memory of the start after some seconds. On a busy machine
 /// that takes longer.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test]
 async fn an_idle_member_holds_little_memory() {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
     let mut held = 0;
-    let settled = tokio::time::timeout(PATIENCE, async {
+    let settled = tokio::time::timeout(TIMEOUT, async {
         let mut ticks = tokio::time::interval(Duration::from_millis(200));
         while {
             ticks.tick().await;
@@ -31,8 +31,7 @@ async fn an_idle_member_holds_little_memory() {
     assert!(settled.await.is_ok(), "an idle member holds {held} KiB");
 }
 
-/// The library visits each order of the anchors, and keeps data for each. No counter of steps
-/// reaches that work.
+/// Each violation has a copy of the long name: 2 GB in all.
 #[tokio::test]
 async fn a_schema_that_needs_endless_memory_does_not_end_the_member() {
     let (_folder, data) = fresh();
@@ -48,22 +47,18 @@ async fn a_schema_that_needs_endless_memory_does_not_end_the_member() {
         .await
         .unwrap()
     };
-    let written = send("PUT", "draft/size", "7".to_owned()).await;
+    let items = json!({"size": {"a".repeat(100_000): vec![0; 20_000]}});
+    let written = send("PATCH", "draft", items.to_string()).await;
     assert!(written.status < 300, "{}", written.body);
     let publish = async |schema: serde_json::Value| {
         assert_eq!(send("PUT", "schema", schema.to_string()).await.status, 204);
         send("POST", "releases", "{}".to_owned()).await
     };
-    let references: Map<_, _> = (0..14)
-        .map(|at| (at.to_string(), json!({"$ref": format!("#a{at}")})))
-        .collect();
-    let anchor = |inner, at| json!({"$anchor": format!("a{at}"), "dependentSchemas": {"z": inner}});
-    let anchors = (0..14).fold(json!({"dependentSchemas": references}), anchor);
     let endless =
-        publish(json!({"unevaluatedProperties": false, "dependentSchemas": {"z": anchors}})).await;
+        publish(json!({"properties": {"size": {"additionalProperties": {"items": false}}}})).await;
     let detail = endless.body["detail"].to_string();
     assert!(
-        detail.contains("MiB of memory") || detail.contains("took too long"),
+        detail.contains("a check may take at most") || detail.contains("took too long"),
         "{detail}"
     );
     assert!(server.own_memory_kib() < 10 * IDLE_KIB_MAX);
@@ -95,7 +90,7 @@ async fn json_inside_of_strings_does_not_overflow_the_stack() {
     );
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
-    let answer = request(
+    let response = request(
         &server.url,
         "POST",
         "/v1/configs/a/b/ofrep/v1/evaluate/flags",
@@ -104,7 +99,7 @@ async fn json_inside_of_strings_does_not_overflow_the_stack() {
     )
     .await
     .unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.body);
+    assert_eq!(response.status, 200, "{}", response.body);
     let plain: serde_json::Value =
         serde_json::from_str(r#"{"$serde_json::private::RawValue":"1"}"#).unwrap();
     assert!(plain.is_object());

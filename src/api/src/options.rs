@@ -39,7 +39,7 @@ pub struct Options {
     pub head_deadline: Duration,
     /// Idle time after which an HTTP/2 connection gets a ping.
     pub ping_after: Duration,
-    /// Longest time for the answer to a ping.
+    /// Longest time for the response to a ping.
     pub ping_timeout: Duration,
     /// Longest time for requests to end when the server stops.
     pub drain_deadline: Duration,
@@ -60,8 +60,8 @@ pub struct Options {
     pub audit: Option<Audit>,
     /// The traces of requests.
     pub traces: Option<Traces>,
-    /// The program that checks JSON schemas in a child process. With `None`, this process checks
-    /// them itself, and cannot stop a check.
+    /// The program that checks JSON schemas in a child process. With `None`, each request that
+    /// needs such a check fails.
     pub schema_program: Option<PathBuf>,
 }
 
@@ -112,5 +112,15 @@ impl Default for Options {
             traces: None,
             schema_program: None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn debug_output_hides_a_secret_key() {
+        assert_eq!(format!("{:?}", SecretKey::new([7; 32])), "SecretKey(..)");
     }
 }

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use crate::problem::{Kind, Problem};
 
 /// Longest duration of a job, and longest wait for its turn.
-const TIME_MAX: Duration = Duration::from_secs(10);
+pub(crate) const TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Maximum number of jobs that run at a time.
 const AT_WORK_MAX: usize = 2;
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_that_nobody_polls_keeps_no_turn() {
+    async fn a_request_that_nobody_polls_keeps_no_permit() {
         let jobs = JobPool::default();
         let own = namespace("own");
         let all = jobs

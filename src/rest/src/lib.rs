@@ -10,19 +10,6 @@
 //! Other crates do the rest: `recipes` and `state` execute commands, `node` waits and cancels,
 //! `api` owns the connections.
 
-#![cfg_attr(
-    not(test),
-    allow(unused_imports, reason = "some types are named only in annotations")
-)]
-
-// The tests here use the harness of the integration tests, which calls this crate by its name.
-#[cfg(test)]
-extern crate self as rest;
-
-// Only tests make the description of the API.
-#[cfg(not(test))]
-extern crate annotations as utoipa;
-
 mod cluster;
 mod job_pool;
 mod me;
@@ -30,15 +17,6 @@ mod namespaces;
 mod rendering;
 mod routes;
 mod state;
-
-#[cfg(test)]
-mod callers_tests;
-#[cfg(test)]
-mod docs_tests;
-#[cfg(test)]
-mod level_logs;
-#[cfg(test)]
-mod openapi;
 
 mod claims;
 mod config;
@@ -49,6 +27,7 @@ mod kv;
 mod lists;
 mod locks;
 mod middleware;
+mod openapi;
 mod problem;
 mod request;
 mod sessions;
@@ -62,12 +41,12 @@ use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
+use configuration::secret::Vault;
 use node::{Handle, KeyedSemaphore};
 
 use crate::state::{Rest, Shared};
 use config::counts_cache::CountsCache;
 use config::releases::cache::Releases;
-use config::secret::Vault;
 use coordination::{
     barriers, counters, cyclic_barriers, double_barriers, groups, latches, parties, queues,
     schedules,
@@ -84,14 +63,14 @@ use middleware::quota_usage::QuotaUsage;
 use middleware::stream_ticket;
 use middleware::tickets::Tickets;
 use middleware::{audit, authentication, metrics, pacing, rate_limit};
-use problem::{Kind, Problem, pages as problem_pages};
+use problem::{Kind, Problem};
 use rendering::Rendering;
 use request::request_id::RequestIds;
 use routes::{Routes, Work, routes};
 use sessions::{events as session_events, keepalives as session_batch, list as session_list};
 
-/// Routes of this API, of its description and of its pages, and the answers to unknown paths below
-/// `/v1`.
+/// Routes of this API, of its description and of its pages, and the responses to unknown paths
+/// below `/v1`.
 pub fn router(
     handle: Handle,
     draining: Draining,
@@ -100,7 +79,12 @@ pub fn router(
     requests: Requests,
     options: &Options,
 ) -> Router {
-    let vault = Vault::new(options.config_secret_key.as_ref());
+    let vault = Vault::new(
+        options
+            .config_secret_key
+            .as_ref()
+            .map(api::SecretKey::bytes),
+    );
     let Routes {
         router: routes,
         operations,
@@ -132,8 +116,9 @@ pub fn router(
         handle,
         shared: Arc::new(shared),
     };
-    site::routes()
-        .merge(routes)
+    // This drops the OpenAPI document. Few members are ever asked for it, so `/openapi.json` builds
+    // it again on demand.
+    Router::from(routes)
         .method_not_allowed_fallback(envelope::method_not_allowed)
         .layer(from_fn_with_state(Arc::new(rest.clone()), through_layers))
         .with_state(rest)
@@ -185,8 +170,7 @@ fn all_routes() -> Routes {
                 .route("/v1", any(envelope::not_found))
                 .route("/v1/", any(envelope::not_found))
         })
-        .routes(routes!(problem_pages::list => Everybody))
-        .routes(routes!(problem_pages::show => Everybody))
+        .merge(site::routes(|| openapi::render(all_routes())))
         .routes(routes!(signed_token::keys => Everybody))
 }
 
@@ -282,25 +266,19 @@ fn lock_routes() -> Routes {
         .merge(claims_on!(lock_set_claims))
 }
 
-/// Elections of both kinds, and the candidacies in them.
+/// Elections, and the candidacies in them.
 fn election_routes() -> Routes {
-    use elections::routes::{plain_elections, priority_elections};
-    macro_rules! elections {
-        ($elections:ident) => {
-            Routes::default()
-                .merge($elections::list())
-                .routes(routes!($elections::show => Readers))
-                .routes(routes!($elections::create => Participants))
-                .routes(routes!(
-                    $elections::stand => Owners,
-                    $elections::candidacy => Readers,
-                    $elections::resign => Owners,
-                ))
-                .routes(routes!($elections::proclaim => Owners))
-                .routes(routes!($elections::follow => Readers))
-        };
-    }
-    elections!(plain_elections).merge(elections!(priority_elections))
+    Routes::default()
+        .merge(elections::routes::list())
+        .routes(routes!(elections::routes::show => Readers))
+        .routes(routes!(elections::routes::create => Participants))
+        .routes(routes!(
+            elections::routes::stand => Owners,
+            elections::routes::candidacy => Readers,
+            elections::routes::resign => Owners,
+        ))
+        .routes(routes!(elections::routes::proclaim => Owners))
+        .routes(routes!(elections::routes::follow => Readers))
 }
 
 /// Routes that exist once for the whole store.

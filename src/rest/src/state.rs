@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use api::{AccessTokens, Draining, FencingKeys, Paces, Requests, UserRates};
 use bytes::Bytes;
+use configuration::secret::Vault;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
 use node::{Error, Handle, KeyedSemaphore, MemoryReservation};
 use recipes::ResourceKind;
@@ -15,7 +16,6 @@ use tokio::task::yield_now;
 
 use crate::config::counts_cache::CountsCache;
 use crate::config::releases::cache::Releases;
-use crate::config::secret::Vault;
 use crate::events::cursor::{Cursor, Epoch};
 use crate::job_pool::JobPool;
 use crate::middleware::quota_usage::QuotaUsage;
@@ -106,14 +106,14 @@ impl Rest {
     }
 
     /// Refuses requests for queues that have more keys together than members can follow.
-    pub(crate) fn check_lines<'a>(
+    pub(crate) fn check_wait_queues<'a>(
         &self,
         caller: &Identity,
-        lines: impl Iterator<Item = &'a Bytes>,
+        wait_queues: impl Iterator<Item = &'a Bytes>,
     ) -> Result<(), Problem> {
         self.handle
             .locks()
-            .check_lines(caller, lines)
+            .check_wait_queues(caller, wait_queues)
             .map_err(Problem::of_claims)
     }
 
@@ -133,14 +133,15 @@ impl Rest {
             .transpose()
     }
 
-    /// Waits for `answer`, unless the member stops before. Dropping `answer` cancels its operation.
+    /// Waits for `response`, unless the member stops before. Dropping `response` cancels its
+    /// operation.
     pub(crate) async fn unless_stopping<T>(
         &self,
-        answer: impl Future<Output = T>,
+        response: impl Future<Output = T>,
     ) -> Result<T, Problem> {
         let mut draining = self.draining.clone();
         tokio::select! {
-            answer = answer => Ok(answer),
+            response = response => Ok(response),
             () = draining.begun() => Err(Problem::new(Kind::NotReady, "the member is stopping; the request was cancelled")),
         }
     }

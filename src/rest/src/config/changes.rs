@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use configuration::layers::{Pointers, Selection};
 use model::{Identity, Revision};
 use node::{ReaderId, WatchMessage, WatchRequest, WatchStream};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
-use crate::config::layers::{Pointers, Selection};
 use crate::events::framing::{Awaited, Frame, Heartbeat};
 use crate::events::resume::Progress;
 use crate::rendering::{bytes_of, render};
@@ -27,7 +27,7 @@ const QUEUED_MESSAGES: usize = 16;
 const HELD_BACK_MAX: usize = 32;
 
 /// Time until the stream asks the hub again whether all watchers have caught up.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The changes of a configuration after a revision.
 pub(crate) struct Changes {
@@ -40,7 +40,7 @@ pub(crate) struct Changes {
     seen: Revision,
     held: HeldBack,
     /// Whether a progress request to the hub is pending.
-    has_asked: bool,
+    has_requested: bool,
     /// Whether the stream has to send a progress event.
     owes_progress: bool,
     is_compacted: bool,
@@ -130,7 +130,7 @@ impl Changes {
                 changes: BTreeMap::new(),
                 complete: seen,
             },
-            has_asked: false,
+            has_requested: false,
             owes_progress: false,
             is_compacted: false,
         }
@@ -221,13 +221,13 @@ impl Changes {
             let message = tokio::select! {
                 biased;
                 message = self.stream.recv() => message?,
-                () = self.stream.request_progress(), if is_unconfirmed && !self.has_asked => {
-                    self.has_asked = true;
+                () = self.stream.request_progress(), if is_unconfirmed && !self.has_requested => {
+                    self.has_requested = true;
                     continue;
                 }
                 // The hub does not answer while a watcher is behind, so the request is repeated.
-                () = sleep(ASK_AGAIN_AFTER), if is_unconfirmed && self.has_asked => {
-                    self.has_asked = false;
+                () = sleep(RETRY_BACKOFF), if is_unconfirmed && self.has_requested => {
+                    self.has_requested = false;
                     continue;
                 }
             };
@@ -266,7 +266,7 @@ impl Changes {
                 None
             }
             WatchMessage::Progress { id: None, revision } => {
-                self.has_asked = false;
+                self.has_requested = false;
                 self.held.complete = self.held.complete.max(revision);
                 if !self.held.changes.is_empty() || revision <= self.seen {
                     return None;
@@ -289,16 +289,17 @@ impl Changes {
 
 #[cfg(test)]
 mod tests {
+    use configuration::set::ConfigSet;
     use model::{Event, EventKind, KeyValue};
     use recipes::names::Namespace;
 
     use super::*;
-    use crate::config::set::ConfigSet;
+    use crate::config::layers::selection_of;
     use crate::request::query::Query;
 
     fn selection() -> Selection {
         let set = ConfigSet::parse(Namespace::default(), "shop", "prod").unwrap();
-        Selection::of(set, &mut Query::default()).unwrap()
+        selection_of(set, &mut Query::default()).unwrap()
     }
 
     /// Adds a change that moves the label of a layer to the release with the number of the

@@ -6,18 +6,18 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
+use configuration::rollout::{Client, check_labels};
+use configuration::set::{ConfigSet, check_name, parse_version};
 use model::{KeyRange, KeyValue, RangeRequest};
-use recipes::config::{AckOutcome, AckStatus, Acknowledge, Rollout, number};
+use recipes::config::{AckOutcome, AckStatus, Acknowledge, LIVE, Rollout, number};
 use recipes::names::SessionId;
 use recipes::{RecordBound, json_memory};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::config::draft::{named, read_together};
-use crate::config::layers::{Client, check_labels, parse_labels};
-use crate::config::set::{
-    ClientPath, ConfigSet, LIVE, SetParams, SetPath, check_name, parse_version,
-};
+use crate::config::layers::parse_labels;
+use crate::config::set::{ClientPath, SetParams, SetPath, set_url};
 use crate::lists::Listing;
 use crate::problem::{Kind, Problem};
 use crate::rendering::bytes_of;
@@ -243,8 +243,8 @@ pub(crate) async fn acknowledge(
         .await
         .map_err(Problem::of_write)?;
     match outcome {
-        AckOutcome::Noted {
-            revision: noted_at,
+        AckOutcome::Recorded {
+            revision: recorded_at,
             is_new,
         } => {
             let status = if is_new {
@@ -252,7 +252,7 @@ pub(crate) async fn acknowledge(
             } else {
                 StatusCode::OK
             };
-            let document = report.document(&set, client, session.to_string(), noted_at.get());
+            let document = report.document(&set, client, session.to_string(), recorded_at.get());
             Ok(reply(status, revision, [], &document))
         }
         AckOutcome::SessionExpired => Err(Problem::new(
@@ -324,7 +324,7 @@ impl StoredReport {
             last_failure,
             at_ms,
         } = self;
-        let resource = format!("{}/clients/{}", set.url(), escape_in_path(&name));
+        let resource = format!("{}/clients/{}", set_url(set), escape_in_path(&name));
         let since = Timestamp::of_ms(at_ms);
         ClientDocument {
             name,
@@ -342,13 +342,13 @@ impl StoredReport {
     }
 }
 
-/// Calls `look` with the clients whose sessions are open, as they named themselves in their last
+/// Calls `inspect` with the clients whose sessions are open, as they named themselves in their last
 /// reports.
-pub(crate) async fn look_at_present<T>(
+pub(crate) async fn with_live_clients<T>(
     rest: &Rest,
     caller: &Caller,
     set: &ConfigSet,
-    look: impl FnOnce(&[Client]) -> T,
+    inspect: impl FnOnce(&[Client]) -> T,
 ) -> Result<T, Problem> {
     let read = rest
         .handle
@@ -363,7 +363,7 @@ pub(crate) async fn look_at_present<T>(
         })
     };
     let bytes = bytes_of(&read.kvs);
-    let look = || {
+    let inspect = || {
         if read
             .kvs
             .iter()
@@ -378,9 +378,9 @@ pub(crate) async fn look_at_present<T>(
             .into_iter()
             .filter_map(client)
             .collect();
-        Ok(look(&clients))
+        Ok(inspect(&clients))
     };
-    rest.rendering.run(&set.namespace, bytes, look).await
+    rest.rendering.run(&set.namespace, bytes, inspect).await
 }
 
 /// Filters of the list.
@@ -402,7 +402,7 @@ impl Filter {
         let mut version = |name| {
             query
                 .text(name)?
-                .map(|text| parse_version(&text))
+                .map(|text| parse_version(&text).map_err(Problem::from))
                 .transpose()
         };
         let (version, version_not) = (version("version")?, version("version_not")?);
@@ -477,13 +477,13 @@ pub(crate) async fn list(
     let revision = page
         .from
         .as_ref()
-        .map_or(read.revision, |place| place.revision);
+        .map_or(read.revision, |cursor| cursor.revision);
     let keys =
         [format!("labels/{label}").as_str(), "rollout"].map(|part| KeyRange::Single(set.key(part)));
     let (_, [labelled, rollout]) = read_together(&rest, &caller, keys, revision).await?;
     let now = read.revision;
     let bytes = bytes_of(read.kvs.iter().chain(&rollout));
-    let answer = || {
+    let response = || {
         let labelled = labelled.first().and_then(|kv| number(&kv.value));
         let rollout = rollout
             .first()
@@ -531,7 +531,7 @@ pub(crate) async fn list(
             let is_new = page
                 .from
                 .as_ref()
-                .is_none_or(|place| client.name.as_bytes() > &*place.after);
+                .is_none_or(|cursor| client.name.as_bytes() > &*cursor.after);
             if is_new && filter.matches(&client) {
                 is_last = matching.len() < limit && !size.is_full();
                 if is_last {
@@ -567,5 +567,5 @@ pub(crate) async fn list(
             },
         ))
     };
-    rest.rendering.run(&set.namespace, bytes, answer).await
+    rest.rendering.run(&set.namespace, bytes, response).await
 }

@@ -4,15 +4,15 @@
 //! Counting reads all values. So the numbers are cached until the draft or the live release
 //! changes.
 
+use configuration::diff;
+use configuration::flags::is_flag;
+use configuration::item::size;
+use configuration::set::ConfigSet;
 use model::{KeyRange, RangeRequest, Revision};
 
 use crate::config::counts_cache::{CountedState, SETS_MAX, SetCounts};
 use crate::config::draft::Draft;
-use crate::config::flags::flag::is_flag;
-use crate::config::item::size;
-use crate::config::releases::diff;
 use crate::config::releases::read::base_at;
-use crate::config::set::ConfigSet;
 use crate::problem::{Kind, Problem};
 use crate::state::ReadAt;
 

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use configuration::item::check_memory;
+use configuration::set::ConfigSet;
 use model::{Identity, KeyRange, KeyValue, Op, OpResponse, RangeRequest, Revision, TxnRequest};
 use recipes::config::{BYTES_MAX, Content, ITEMS_MAX, Item, ItemMeta};
 
-use crate::config::item::check_memory;
-use crate::config::set::ConfigSet;
 use crate::problem::{Kind, Problem};
 use crate::state::Rest;
 

@@ -7,6 +7,8 @@ use axum::http::header::{
 };
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use configuration::item::check_content_type;
+use configuration::secret::is_sealed;
 use model::{KeyRange, Revision};
 use recipes::config::{Condition, EditDraft, EditOutcome, Item, ItemMeta, Write};
 use serde::Serialize;
@@ -14,9 +16,9 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::config::draft::read_together;
-use crate::config::item::{check_content_type, document};
-use crate::config::secret::is_sealed;
-use crate::config::set::{ConfigSet, ItemPath, SetParams};
+use crate::config::flags::check::check_flags;
+use crate::config::item::document;
+use crate::config::set::{ItemPath, SetParams, item_url};
 use crate::locks::if_lock::{Guarded, IfLock};
 use crate::middleware::envelope::REVISION;
 use crate::problem::{Kind, Problem};
@@ -114,7 +116,7 @@ pub(crate) async fn show(
     Ok(response)
 }
 
-/// An answer with an item's bytes. The headers keep browsers from running them, because any client
+/// A response with an item's bytes. The headers keep browsers from running them, because any client
 /// can store a page there.
 fn raw(item: Item) -> Response {
     let content_type = item
@@ -155,6 +157,7 @@ fn raw(item: Item) -> Response {
         (status = 200, description = "Replaced", body = WrittenItem),
         (status = 409, description = "`secret-unreadable`: this member has no key to encrypt it"),
         (status = 412, description = "`version-conflict`"),
+        (status = 422, description = "`invalid-flag`, with `errors`"),
     )
 )]
 pub(crate) async fn put(
@@ -179,7 +182,7 @@ pub(crate) async fn put(
         Some(is_secret) => is_secret,
         None => !rest.secrets_among(&caller, &set, &[&key]).await?.is_empty(),
     };
-    let item = rest.stored_form(
+    let item = rest.vault.stored_form(
         &set,
         &key,
         Item {
@@ -188,6 +191,7 @@ pub(crate) async fn put(
         },
         is_secret,
     )?;
+    check_flags(&rest, &caller, &set, vec![(&key, &item)]).await?;
     let writes = Write::item(&key, &item, &rest.written_by(&caller)).into();
     let edit = EditDraft {
         set: set.prefix(),
@@ -204,8 +208,8 @@ pub(crate) async fn put(
     } else {
         StatusCode::OK
     };
-    let location = (LOCATION, set.item_url(&key));
-    let answer = || {
+    let location = (LOCATION, item_url(&set, &key));
+    let response = || {
         let written = WrittenItem {
             key,
             value: document(&item).value,
@@ -221,7 +225,7 @@ pub(crate) async fn put(
     };
     Ok(rest
         .rendering
-        .run(&set.namespace, item.value.len(), answer)
+        .run(&set.namespace, item.value.len(), response)
         .await)
 }
 
@@ -260,27 +264,6 @@ pub(crate) async fn delete(
 }
 
 impl Rest {
-    /// The item in its stored form: encrypted if it is a secret.
-    pub(crate) fn stored_form(
-        &self,
-        set: &ConfigSet,
-        key: &str,
-        item: Item,
-        is_secret: bool,
-    ) -> Result<Item, Problem> {
-        if is_sealed(&item.value) {
-            // Accepts an encrypted value only if it was made for this item, as in an export. No
-            // member could read it otherwise.
-            self.vault.open(set, key, &item)?;
-            return Ok(item);
-        }
-        if is_secret {
-            self.vault.seal(set, key, item)
-        } else {
-            Ok(item)
-        }
-    }
-
     /// Metadata of a write that `caller` makes now.
     pub(crate) fn written_by(&self, caller: &Caller) -> ItemMeta {
         ItemMeta {

@@ -7,19 +7,21 @@ use axum::extract::State;
 use axum::http::header::{ETAG, IF_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
+use configuration::diff::{JsonPatch, diff};
+use configuration::item::size;
 use model::Revision;
-use recipes::config::{EditDraft, Item, Write};
+use recipes::config::{EditDraft, Item, LIVE, Write};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
 use crate::config::draft::{Draft, LastWrite};
 use crate::config::draft_items::edit_draft;
-use crate::config::item::{ItemDocument, Plain, View, document, size};
-use crate::config::releases::diff::{JsonPatch, diff};
+use crate::config::flags::check::check_flags;
+use crate::config::item::{ItemDocument, Plain, View, document};
 use crate::config::releases::labels::version_of;
 use crate::config::releases::read::base_at;
-use crate::config::set::{LIVE, SetParams, SetPath};
+use crate::config::set::{SetParams, SetPath};
 use crate::locks::if_lock::{Guarded, IfLock};
 use crate::problem::{Kind, Problem};
 use crate::request::body::{Json, LARGE_JSON_BYTES_MAX};
@@ -133,7 +135,7 @@ impl EditedDraft {
     tag = "configuration",
     params(
         SetParams,
-        ("view" = Option<String>, Query, description = "`values` answers with the object of values alone, `full` adds the metadata of each \
+        ("view" = Option<String>, Query, description = "`values` returns the object of values alone, `full` adds the metadata of each \
             item"),
     ),
     responses(
@@ -155,7 +157,7 @@ pub(crate) async fn show(
     let etag = [(ETAG, format!("\"{}\"", draft.changed))];
     let bytes = size(&draft.content.items);
     if view == View::Values {
-        let answer = || {
+        let response = || {
             reply(
                 StatusCode::OK,
                 revision,
@@ -163,11 +165,11 @@ pub(crate) async fn show(
                 &Plain::of(&draft.content.items).values,
             )
         };
-        return Ok(rest.rendering.run(&set.namespace, bytes, answer).await);
+        return Ok(rest.rendering.run(&set.namespace, bytes, response).await);
     }
     let live = version_of(&rest, &caller, &set, LIVE).await?;
     let live = base_at(&rest, &caller, &set, live).await?;
-    let answer = || {
+    let response = || {
         let items = draft.content.items.iter().zip(draft.written.values());
         let items =
             items.map(|((key, item), written)| (key.clone(), DraftItemDocument::of(item, written)));
@@ -182,7 +184,7 @@ pub(crate) async fn show(
     };
     Ok(rest
         .rendering
-        .run(&set.namespace, bytes + size(&live.items), answer)
+        .run(&set.namespace, bytes + size(&live.items), response)
         .await)
 }
 
@@ -208,6 +210,7 @@ pub(crate) async fn show(
     responses(
         (status = 200, description = "All changes were made", body = EditedDraft),
         (status = 412, description = "`version-conflict`: the draft has changed; nothing was written"),
+        (status = 422, description = "`invalid-flag`, with `errors`"),
     )
 )]
 pub(crate) async fn edit(
@@ -221,11 +224,13 @@ pub(crate) async fn edit(
         // Every set has a draft, though it may be empty.
         Some(Tags::Any) | None => None,
     };
-    let writes = writes_of(
-        &rest.changes(&caller, &set, &request).await?,
-        &rest,
-        &caller,
-    );
+    let changes = rest.changes(&caller, &set, &request).await?;
+    let items = changes
+        .iter()
+        .filter_map(|(key, item)| Some((key, item.as_ref()?)))
+        .collect();
+    check_flags(&rest, &caller, &set, items).await?;
+    let writes = writes_of(&changes, &rest, &caller);
     let edit = EditDraft {
         set: set.prefix(),
         writes: writes.clone(),

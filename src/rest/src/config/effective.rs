@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use configuration::layers::{Pointers, Selection};
 use model::{Identity, KeyRange, RangeRequest, Revision};
 use node::wait_for_clients;
 use serde::Serialize;
@@ -18,9 +19,9 @@ use utoipa::ToSchema;
 use crate::config::changes::Changes;
 use crate::config::draft_items::reveals_secrets;
 use crate::config::item::{ItemDocument, Plain, View};
-use crate::config::layers::{Pointers, Selection};
+use crate::config::layers::{read_pointers, selection_of};
 use crate::config::releases::read::Effective;
-use crate::config::set::{SetParams, SetPath};
+use crate::config::set::{SetParams, SetPath, set_url};
 use crate::events::cursor::Epoch;
 use crate::middleware::envelope::REVISION;
 use crate::problem::{Kind, Problem};
@@ -124,7 +125,7 @@ impl ConfigDocument {
             app: set.app.clone(),
             env: set.env.clone(),
             namespace: set.namespace.as_str().to_owned(),
-            resource: set.url(),
+            resource: set_url(set),
             version: effective.versions[selection.own],
             label: selection.version.is_none().then(|| selection.label.clone()),
             plain,
@@ -176,8 +177,8 @@ fn is_known(headers: &HeaderMap, tag: &str) -> Result<bool, Problem> {
 /// Shows the configuration of an application in an environment: the items of all its layers in one
 /// document.
 ///
-/// With `wait` and `If-None-Match`, the request waits for a change, and the answer is 304 if none
-/// comes. Before the first release, `wait` alone waits for that release, and the answer is 404 if
+/// With `wait` and `If-None-Match`, the request waits for a change, and the response is 304 if none
+/// comes. Before the first release, `wait` alone waits for that release, and the response is 404 if
 /// none comes.
 #[utoipa::path(
     get,
@@ -192,7 +193,7 @@ fn is_known(headers: &HeaderMap, tag: &str) -> Result<bool, Problem> {
         ("layers" = Option<String>, Query, description = "Environments of the layers, lowest first, instead of `base,{env}`"),
         ("client" = Option<String>, Query, description = "Name of the client: decides which steps of a rollout include it"),
         ("client_labels" = Option<String>, Query, description = "Labels of the client: `zone:a,tier:web`"),
-        ("view" = Option<String>, Query, description = "`values` answers with the object of values alone, `full` adds `layers` and `items`"),
+        ("view" = Option<String>, Query, description = "`values` returns the object of values alone, `full` adds `layers` and `items`"),
         ("secrets" = Option<String>, Query, description = "`reveal` to get secrets in the clear; `hide` is the default"),
         ("wait" = Option<String>, Query, description = "Longest wait for the first release or, with `If-None-Match`, for a change: up to `10m`"),
         ("If-None-Match" = Option<String>, Header, description = "The ETag of the client's copy"),
@@ -213,12 +214,12 @@ pub(crate) async fn show(
     mut query: Query,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let selection = Selection::of(set, &mut query)?;
+    let selection = selection_of(set, &mut query)?;
     let view = (View::of(&mut query)?, reveals_secrets(&mut query)?);
     let wait = wait::in_query(&mut query)?;
     query.finish()?;
     let (mut revision, mut pointers) =
-        Pointers::read(&rest, &caller, &selection, Revision::ZERO).await?;
+        read_pointers(&rest, &caller, &selection, Revision::ZERO).await?;
     let before = pointers.versions(&selection);
     let is_awaited = is_known(&headers, &tag(rest.epoch(), &selection, &before))?
         || before[selection.own].is_none();
@@ -244,7 +245,7 @@ pub(crate) async fn show(
                 .await
                 .seen_at(revision));
         }
-        let answer = || {
+        let response = || {
             let document = ConfigDocument::of(&rest, &selection, view, &effective, revision)?;
             Ok::<_, Problem>(match view.0 {
                 View::Values => json_response(&document.plain.values),
@@ -252,7 +253,7 @@ pub(crate) async fn show(
             })
         };
         rest.rendering
-            .run(&selection.set().namespace, effective.size(), answer)
+            .run(&selection.set().namespace, effective.size(), response)
             .await?
     };
     let headers = response.headers_mut();
@@ -285,7 +286,7 @@ async fn until_changed(
     let mut changes = Changes::after(rest, caller, selection, revision, pointers).await;
     while let Ok(changed) = wait_for_clients(deadline, changes.next()).await {
         let Some((revision, pointers)) = changed else {
-            return Pointers::read(rest, caller, selection, Revision::ZERO).await;
+            return read_pointers(rest, caller, selection, Revision::ZERO).await;
         };
         let versions = pointers.versions(selection);
         // A set without a release of its own has no configuration, whatever the other layers hold.
@@ -307,8 +308,8 @@ async fn missing(
     let set = selection.set();
     let label = &selection.label;
     let name = format!("{}/{}", set.app, set.env);
-    let url = set.url();
-    // A caller that may read releases may lack the right to read these keys. Then the answer has
+    let url = set_url(set);
+    // A caller that may read releases may lack the right to read these keys. Then the response has
     // less detail.
     let latest = RangeRequest::new(KeyRange::Single(set.key("latest")));
     let has_releases = rest
@@ -348,14 +349,15 @@ async fn missing(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::set::ConfigSet;
+    use crate::config::layers::selection_of;
+    use configuration::set::ConfigSet;
     use model::ClusterId;
     use recipes::names::Namespace;
 
     #[test]
     fn a_tag_is_known_as_a_whole() {
         let set = ConfigSet::parse(Namespace::default(), "shop", "prod").unwrap();
-        let selection = Selection::of(set, &mut Query::default()).unwrap();
+        let selection = selection_of(set, &mut Query::default()).unwrap();
         let tag = tag(
             Epoch::of(ClusterId::new(7)),
             &selection,

@@ -5,8 +5,8 @@
 //! labels. `recipes::config` decides each command. This module checks requests, composes commands
 //! and renders answers.
 //!
-//! Secrets are encrypted before they are proposed. They are decrypted only for an answer that asks
-//! for them (`secret.rs`).
+//! Secrets are encrypted before they are proposed. They are decrypted only for a response that asks
+//! for them (`configuration::secret`).
 
 pub(crate) mod changes;
 pub(crate) mod clients;
@@ -21,7 +21,6 @@ pub(crate) mod item;
 pub(crate) mod layers;
 pub(crate) mod releases;
 pub(crate) mod schema;
-pub(crate) mod secret;
 pub(crate) mod set;
 pub(crate) mod set_list;
 pub(crate) mod shared;

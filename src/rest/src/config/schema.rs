@@ -1,7 +1,7 @@
 //! The schema of a set, in JSON Schema 2020-12. It is edited with the draft. Each release must
 //! satisfy it, and keeps a copy.
 //!
-//! The crate `schema` validates one object with a member for each item: a JSON item as its value, a
+//! The schema describes one object with a member for each item: a JSON item as its value, a
 //! text as a string.
 
 use axum::body::Body;
@@ -10,19 +10,20 @@ use axum::http::header::{CONTENT_TYPE, ETAG};
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use configuration::schema::{Checker, Limits, SCHEMA_BYTES_MAX};
+use configuration::set::{ConfigSet, parse_version};
 use model::{KeyRange, RangeRequest, Right};
 use recipes::config::{EditDraft, Write};
 use recipes::names::Namespace;
-use schema::Refusal;
 use serde_json::{Map, Value};
 
 use crate::config::draft_items::{conditions_on, edit_draft};
 use crate::config::releases::read::release_at;
-use crate::config::set::{ConfigSet, SetParams, SetPath, parse_version};
+use crate::config::set::{SetParams, SetPath};
+use crate::job_pool;
 use crate::locks::if_lock::{Guarded, IfLock};
 use crate::middleware::envelope::REVISION;
-use crate::problem::documents::Violation;
-use crate::problem::{Facts, Kind, Problem};
+use crate::problem::{Kind, Problem};
 use crate::request::body;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
@@ -31,22 +32,8 @@ use crate::request::query::Query;
 use crate::request::reply::no_content;
 use crate::state::Rest;
 
-/// Largest schema in bytes.
-const SCHEMA_BYTES_MAX: usize = 256 * 1024;
-
 /// The media type of schemas.
 const SCHEMA_JSON: &str = "application/schema+json";
-
-impl From<Refusal> for Problem {
-    fn from(Refusal { reason, violations }: Refusal) -> Self {
-        let shown = |schema::Violation { pointer, detail }| Violation { pointer, detail };
-        let errors = (!violations.is_empty()).then(|| violations.into_iter().map(shown).collect());
-        Self::new(Kind::SchemaViolation, reason).with(Facts {
-            errors,
-            ..Facts::default()
-        })
-    }
-}
 
 /// Checks that a text is a valid schema, and validates the object of `items` against it.
 pub(crate) async fn check(
@@ -55,48 +42,19 @@ pub(crate) async fn check(
     text: Bytes,
     items: Option<Map<String, Value>>,
 ) -> Result<(), Problem> {
-    let program = rest.schema_program.clone();
-    let job = move || {
-        let schema = read_limited(&text)?;
-        let checked = match (program, items) {
-            (Some(program), items) => {
-                schema::in_child(&program, &schema, items.as_ref()).map_err(|error| {
-                    tracing::warn!(%error, "cannot check a JSON schema in a child process");
-                    Problem::new(
-                        Kind::Internal,
-                        "the member cannot check the schema; see its log",
-                    )
-                })?
-            }
-            (None, Some(items)) => schema::validate(&schema, &items.into()),
-            (None, None) => schema::check(&schema),
-        };
-        Ok(checked?)
-    };
-    rest.jobs.run(namespace, job).await?
-}
-
-/// Parses a schema that will be compiled. An import or another program can bring one of any size.
-fn read_limited(text: &[u8]) -> Result<Value, Problem> {
-    if text.len() > SCHEMA_BYTES_MAX {
+    let Some(program) = rest.schema_program.clone() else {
         return Err(Problem::new(
-            Kind::ValueTooLarge,
-            format!("a schema may have at most {SCHEMA_BYTES_MAX} bytes"),
+            Kind::Internal,
+            "the member has no schema checker",
         ));
-    }
-    read(text)
-}
-
-/// Parses a stored schema. It was checked when it was put.
-pub(crate) fn read(bytes: &[u8]) -> Result<Value, Problem> {
-    serde_json::from_slice(bytes).map_err(|error| {
-        let facts = Facts {
-            line: Some(error.line()),
-            column: Some(error.column()),
-            ..Facts::default()
-        };
-        Problem::invalid(format!("the schema is not JSON: {error}")).with(facts)
-    })
+    };
+    let checker = Checker {
+        program,
+        limits: Limits::default(),
+        timeout: job_pool::TIME_MAX,
+    };
+    let job = move || checker.check(&text, items);
+    Ok(rest.jobs.run(namespace, job).await??)
 }
 
 /// Shows the schema of the draft, or of a release.
@@ -233,29 +191,4 @@ async fn write(
     };
     let (revision, _) = edit_draft(rest, caller, edit).await?;
     Ok(no_content(revision))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_large_schema_is_not_compiled() {
-        let large = serde_json::json!({"title": "a".repeat(SCHEMA_BYTES_MAX)}).to_string();
-        assert_eq!(
-            read_limited(large.as_bytes()).unwrap_err().kind(),
-            Kind::ValueTooLarge
-        );
-    }
-
-    #[test]
-    fn an_invalid_schema_is_refused() {
-        for (bytes, kind) in [
-            (&b"{"[..], Kind::InvalidRequest),
-            (b"7", Kind::SchemaViolation),
-        ] {
-            let checked = read_limited(bytes).and_then(|read| Ok(schema::check(&read)?));
-            assert_eq!(checked.unwrap_err().kind(), kind);
-        }
-    }
 }

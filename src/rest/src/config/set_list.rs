@@ -5,8 +5,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
+use configuration::set::{ConfigSet, all_sets, parts_of};
 use model::{Identity, KeyRange, RangeRequest, Revision};
-use recipes::config::{Rollout, number};
+use recipes::config::{LIVE, Rollout, number};
 use recipes::names::Namespace;
 use serde::Serialize;
 use tokio::task::yield_now;
@@ -14,10 +15,10 @@ use utoipa::ToSchema;
 
 use crate::config::counts_cache::SetCounts;
 use crate::config::draft::read_together;
-use crate::config::releases::AboutRelease;
+use crate::config::releases::ReleaseSummary;
 use crate::config::releases::read::about;
 use crate::config::releases::rollout::RolloutDocument;
-use crate::config::set::{ConfigSet, LIVE, all_sets, check_namespace, parts_of};
+use crate::config::set::set_url;
 use crate::lists::Listing;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
@@ -54,10 +55,10 @@ pub(crate) struct ListedConfig {
     pub(crate) released_at: Option<Timestamp>,
     /// The live release; absent before the first.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) live: Option<AboutRelease>,
+    pub(crate) live: Option<ReleaseSummary>,
     /// The newest release, live or not.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) newest: Option<AboutRelease>,
+    pub(crate) newest: Option<ReleaseSummary>,
     /// Number of clients that have reported and whose sessions are open.
     pub(crate) clients: i64,
     /// Number of flags in the live release.
@@ -89,12 +90,11 @@ pub(crate) async fn list(
     NamespacePath(namespace): NamespacePath,
     mut query: Query,
 ) -> Result<Response, Problem> {
-    check_namespace(&namespace)?;
     let folder = Bytes::from(all_sets(&namespace));
     let page = Page::of(&mut query, &folder)?;
     query.finish()?;
     let (mut from, mut revision) = match &page.from {
-        Some(place) => (place.after.clone(), place.revision),
+        Some(cursor) => (cursor.after.clone(), cursor.revision),
         None => (folder.clone(), Revision::ZERO),
     };
     let all = KeyRange::prefix(folder.clone());
@@ -190,7 +190,7 @@ impl ListedConfig {
             ..RolloutDocument::from(&rollout)
         });
         Ok(Self {
-            resource: set.url(),
+            resource: set_url(&set),
             namespace: set.namespace.as_str().to_owned(),
             app: set.app,
             env: set.env,
@@ -212,11 +212,11 @@ async fn release(
     caller: &Identity,
     set: &ConfigSet,
     version: Option<u64>,
-) -> Result<Option<AboutRelease>, Problem> {
+) -> Result<Option<ReleaseSummary>, Problem> {
     let Some(version) = version else {
         return Ok(None);
     };
-    Ok(Some(AboutRelease::of(
+    Ok(Some(ReleaseSummary::of(
         version,
         &about(rest, caller, set, version).await?,
     )))
@@ -263,6 +263,7 @@ fn set_of_key(namespace: &Namespace, key: &Bytes) -> Found {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::set::set_url;
 
     #[test]
     fn a_set_is_found_once_and_the_next_begins_behind_its_keys() {
@@ -270,7 +271,7 @@ mod tests {
             let (set, after) =
                 set_of_key(&Namespace::default(), &Bytes::from_static(key.as_bytes()));
             (
-                set.map(|set| set.url()),
+                set.map(|set| set_url(&set)),
                 String::from_utf8(after.into()).unwrap(),
             )
         };

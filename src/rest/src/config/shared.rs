@@ -51,7 +51,7 @@ impl<K, T> Default for SharedValues<K, T> {
 
 impl<K: Ord + Clone, T> SharedValues<K, T> {
     /// Returns the value of a key. Runs `make` only if the value has no holder.
-    pub(crate) async fn get_or_make(
+    pub(crate) async fn get_or_create(
         &self,
         key: K,
         make: impl Future<Output = Result<Counted<T>, Problem>>,
@@ -75,7 +75,7 @@ mod tests {
         let budget = MemoryBudget::new(0);
         let get = |value: u8| {
             let mut memory = budget.reservation();
-            values.get_or_make("a", async move {
+            values.get_or_create("a", async move {
                 tokio::task::yield_now().await;
                 memory.grow(1).expect("no other value counts");
                 Ok((value, memory))

@@ -15,6 +15,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
+use configuration::layers::{Pointers, Selection};
 use model::Revision;
 use recipes::config::Item;
 use serde::Serialize;
@@ -24,7 +25,7 @@ use crate::config::changes::{Changes, NextStep};
 use crate::config::draft_items::reveals_secrets;
 use crate::config::effective::{ConfigDocument, LayerDocument, layers};
 use crate::config::item::{ItemDocument, View};
-use crate::config::layers::{Pointers, Selection};
+use crate::config::layers::{read_pointers, selection_of};
 use crate::config::releases::read::Effective;
 use crate::config::set::{SetParams, SetPath};
 use crate::config::shared::{Counted, Shared};
@@ -41,7 +42,7 @@ const CHANGES_MAX: usize = 500;
 
 /// Number of waiting changes at which they become one event. A client that keeps up has one at a
 /// time.
-const PILED_UP_MAX: usize = 8;
+const BACKLOG_MAX: usize = 8;
 
 /// The whole configuration, sent when a cursor cannot be used.
 #[derive(Debug, Serialize, ToSchema)]
@@ -144,7 +145,7 @@ pub(crate) async fn watch(
     mut query: Query,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let selection = Selection::of(set, &mut query)?;
+    let selection = selection_of(set, &mut query)?;
     let view = View::of(&mut query)?;
     let reveals = reveals_secrets(&mut query)?;
     let since = StreamStart::of_request(&headers, &mut query)?;
@@ -230,7 +231,7 @@ impl WatchOptions {
 }
 
 impl ConfigStream {
-    /// Opens the stream. All refusals happen here, while the answer can still have a status.
+    /// Opens the stream. All refusals happen here, while the response can still have a status.
     async fn open(rest: Rest, options: WatchOptions, since: StreamStart) -> Result<Self, Problem> {
         rest.handle
             .confirm_reads()
@@ -265,7 +266,7 @@ impl ConfigStream {
         at: Revision,
     ) -> Result<(Revision, Pointers, Effective), Problem> {
         let (revision, pointers) =
-            Pointers::read(rest, &options.caller, &options.selection, at).await?;
+            read_pointers(rest, &options.caller, &options.selection, at).await?;
         let versions = pointers.versions(&options.selection);
         let sent = Effective::read(rest, &options.caller, &options.selection, versions).await?;
         Ok((revision, pointers, sent))
@@ -342,7 +343,7 @@ impl ConfigStream {
 
     /// Prepares the events for the changes up to `revision`.
     async fn prepare_events(&mut self, mut revision: Revision) -> Result<(), Problem> {
-        let coalesced = self.changes.backlog().await >= PILED_UP_MAX;
+        let coalesced = self.changes.backlog().await >= BACKLOG_MAX;
         if coalesced {
             revision = self.changes.catch_up().unwrap_or(revision);
         }
@@ -374,7 +375,7 @@ impl ConfigStream {
         let event = rest
             .rendering
             .events
-            .get_or_make(announcement.identity(), announcement.render())
+            .get_or_create(announcement.identity(), announcement.render())
             .await?;
         self.ready = Some((event, 0));
         self.sent = now;

@@ -17,8 +17,9 @@ use serde_json::{Map, Value, json};
 use tokio::task::coop::consume_budget;
 use utoipa::ToSchema;
 
+use crate::config::set::set_url;
 use crate::config::set_list::next_set;
-use crate::lists::{Listing, no_lists, resource_of, start_of};
+use crate::lists::{Listing, resource_of, start_of};
 use crate::problem::Problem;
 use crate::request::caller::Caller;
 use crate::request::page::{Page, PageParams, PageSize, PageToken};
@@ -35,7 +36,7 @@ const NAMES_MAX: usize = 100_000;
 
 /// A resource of any kind.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"kind": "queues", "name": "jobs", "resource": "/v1/queues/jobs", "state": {"messages": 12, "on_loan": 1, "delayed": 0}}))]
+#[schema(example = json!({"kind": "queues", "name": "jobs", "resource": "/v1/queues/jobs", "state": {"messages": 12, "in_flight": 1, "delayed": 0}}))]
 pub(crate) struct FoundResource {
     /// Its kind, as in paths: for example `locks`.
     kind: &'static str,
@@ -95,7 +96,7 @@ impl Kind {
     /// The prefix of the keys that have the names of this kind.
     fn names(self, namespace: &Namespace) -> Bytes {
         match self {
-            Self::Resources(kind) => kind.names_in(namespace).unwrap_or_default().into(),
+            Self::Resources(kind) => kind.names_in(namespace).into(),
             Self::Configs => format!("/{}/config/", namespace.as_str()).into(),
             Self::Sessions => namespace.session_records(),
             Self::Keys => format!("/{}/kv/", namespace.as_str()).into(),
@@ -148,19 +149,16 @@ pub(crate) async fn list(
     NamespacePath(namespace): NamespacePath,
     mut query: Query,
 ) -> Result<Response, Problem> {
-    if namespace.is_verbatim() {
-        return Err(no_lists());
-    }
-    let asked = query.text("kind")?;
+    let requested = query.text("kind")?;
     let except = query.text("except")?;
     let pattern = query.text("match")?.unwrap_or_default().to_lowercase();
     let list = Bytes::from(format!(
-        "{}?{asked:?}&{except:?}&{pattern}",
+        "{}?{requested:?}&{except:?}&{pattern}",
         namespace.as_str()
     ));
     let page = Page::of(&mut query, &list)?;
     query.finish()?;
-    let mut kinds = kinds(&rest, &caller, &namespace, asked.as_deref()).await?;
+    let mut kinds = kinds(&rest, &caller, &namespace, requested.as_deref()).await?;
     if let Some(except) = except {
         let except = Kind::of_words(&except)?;
         kinds.retain(|kind| !except.contains(kind));
@@ -176,23 +174,23 @@ pub(crate) async fn list(
         items: Vec::new(),
         size: PageSize::default(),
     };
-    let mut place = page
+    let mut cursor = page
         .from
         .as_ref()
-        .and_then(|place| place_in(&place.after))
+        .and_then(|cursor| position_in(&cursor.after))
         .unwrap_or((0, Bytes::new()));
     let next = loop {
-        let Some(kind) = kinds.get(place.0) else {
+        let Some(kind) = kinds.get(cursor.0) else {
             break None;
         };
         if search.items_left == 0 || search.names_left == 0 {
-            break Some(place);
+            break Some(cursor);
         }
         let next = search
-            .search(*kind, place.1)
+            .search(*kind, cursor.1)
             .await
             .map_err(|error| page.problem(error))?;
-        place = next.map_or((place.0 + 1, Bytes::new()), |next| (place.0, next));
+        cursor = next.map_or((cursor.0 + 1, Bytes::new()), |next| (cursor.0, next));
     };
     let Search {
         revision, items, ..
@@ -225,12 +223,12 @@ async fn kinds(
     rest: &Rest,
     caller: &Identity,
     namespace: &Namespace,
-    asked: Option<&str>,
+    requested: Option<&str>,
 ) -> Result<Vec<Kind>, Problem> {
     let permit = |kind: &Kind| kind.permit(rest, caller, namespace);
-    let asked = asked.map(Kind::of_words).transpose()?;
+    let requested = requested.map(Kind::of_words).transpose()?;
     let permitted = || {
-        if let Some(kinds) = &asked {
+        if let Some(kinds) = &requested {
             return kinds.iter().try_for_each(permit).map(|()| kinds.clone());
         }
         let kinds: Vec<Kind> = Kind::all().filter(|kind| permit(kind).is_ok()).collect();
@@ -247,7 +245,7 @@ async fn kinds(
 }
 
 /// Splits the position in a page token: the index of the kind, and the start within it.
-fn place_in(after: &Bytes) -> Option<(usize, Bytes)> {
+fn position_in(after: &Bytes) -> Option<(usize, Bytes)> {
     Some(((*after.first()?).into(), after.slice(1..)))
 }
 
@@ -296,7 +294,7 @@ impl Search<'_> {
             .search(self.caller, request, self.names_left, fits)
             .await?;
         self.revision = found.at;
-        self.names_left = self.names_left.saturating_sub(found.looks);
+        self.names_left = self.names_left.saturating_sub(found.visits);
         for entry in found.entries {
             if self.items_left == 0 {
                 return Ok(Some(start_of(&entry).clone()));
@@ -322,7 +320,7 @@ impl Search<'_> {
                     let Some(session) = session_of(self.rest, &prefix, &kv, self.revision) else {
                         continue;
                     };
-                    let state = json!({"id": session.id, "ttl": session.life.ttl});
+                    let state = json!({"id": session.id, "ttl": session.lifetime.ttl});
                     let resource = format!(
                         "{}/sessions/{}",
                         url::of_namespace(self.namespace),
@@ -370,7 +368,7 @@ impl Search<'_> {
             if let Some(set) = set {
                 let name = format!("{}/{}", set.app, set.env);
                 if name.to_lowercase().contains(&self.pattern) {
-                    self.add(Kind::Configs, name, set.url(), Map::new());
+                    self.add(Kind::Configs, name, set_url(&set), Map::new());
                 }
             }
             consume_budget().await;

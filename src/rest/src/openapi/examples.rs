@@ -1,7 +1,7 @@
-//! Adds examples to the description of the API.
+//! Adds examples to the OpenAPI document.
 //!
 //! Types define examples for their fields. This module combines them for whole requests and
-//! answers. So a field has the same example everywhere, and a new operation gets its examples
+//! responses. So a field has the same example everywhere, and a new operation gets its examples
 //! automatically.
 
 use std::collections::BTreeSet;
@@ -13,9 +13,9 @@ use utoipa::openapi::path::{Operation, Parameter, ParameterBuilder, ParameterIn}
 use utoipa::openapi::{Content, OpenApi, Ref, RefOr, Required, Response, Schema};
 
 use crate::events::framing::{EVENT_STREAM, NDJSON};
-use crate::openapi::operations;
 use crate::openapi::streams;
 use crate::problem::{self, Kind, Problem};
+use crate::routes::operations;
 
 /// Deepest nesting of types for which an example is made.
 const DEPTH_MAX: usize = 16;
@@ -28,7 +28,7 @@ const NUMBERS: [(&str, i64); 12] = [
     ("generation", 7),
     ("messages", 12),
     ("mod_revision", 18_423),
-    ("on_loan", 1),
+    ("in_flight", 1),
     ("remaining", 2),
     ("revision", 18_423),
     ("token", 18_420),
@@ -58,13 +58,13 @@ const TEXTS: [(&str, &str); 15] = [
     ("value", "blue"),
 ];
 
-/// Examples of the types in a description, by the name of the type.
+/// Examples of the types in the document, by the name of the type.
 pub(crate) struct TypeExamples(Value);
 
-/// Adds an example to every request, answer and required parameter that has none.
+/// Adds an example to every request, response and required parameter that has none.
 pub(crate) fn add(api: &mut OpenApi) {
     let types = TypeExamples::of(api);
-    let mut whole = BTreeSet::new();
+    let mut referenced = BTreeSet::new();
     for operation in api
         .paths
         .paths
@@ -77,7 +77,7 @@ pub(crate) fn add(api: &mut OpenApi) {
                 continue;
             };
             let example = match parameter.required {
-                // The console would send the example as if its user had entered it.
+                // Swagger UI would send the example as if its user had entered it.
                 Required::False => None,
                 Required::True
                     if parameter.parameter_in == ParameterIn::Path && !has_example(parameter) =>
@@ -105,9 +105,7 @@ pub(crate) fn add(api: &mut OpenApi) {
                         .examples
                         .insert(kind.to_owned(), RefOr::Ref(example));
                 }
-                ("application/octet-stream" | "application/x-tar", _) => {
-                    content.example = text_of("value")
-                }
+                ("application/octet-stream", _) => content.example = text_of("value"),
                 ("application/yaml", _) => {
                     let sets = "sets:\n- app: shop\n  env: prod\n  values:\n    pool.size: 50\n";
                     content.example = Some(sets.into());
@@ -118,7 +116,7 @@ pub(crate) fn add(api: &mut OpenApi) {
                     content.example = streams::example(media_type, &events, &types)
                 }
                 (_, Some(RefOr::Ref(reference))) => {
-                    _ = whole.insert(name_in(&reference.ref_location).to_owned())
+                    _ = referenced.insert(name_in(&reference.ref_location).to_owned())
                 }
                 (_, Some(RefOr::T(schema))) => {
                     content.example = serde_json::to_value(schema)
@@ -130,7 +128,7 @@ pub(crate) fn add(api: &mut OpenApi) {
         }
     }
     let components = api.components.get_or_insert_default();
-    for name in whole {
+    for name in referenced {
         if let Some(RefOr::T(schema)) = components.schemas.get_mut(&name) {
             set(schema, types.named(&name));
         }
@@ -149,8 +147,8 @@ pub(crate) fn add(api: &mut OpenApi) {
     }
 }
 
-/// Adds the example of its type to a request body. The console fills it in. `wait` is left out,
-/// because the console would seem to hang.
+/// Adds the example of its type to a request body. Swagger UI fills it in. `wait` is left out,
+/// because Swagger UI would seem to hang.
 fn fill_in(content: &mut RefOr<Content>, types: &TypeExamples) {
     let RefOr::T(content) = content else { return };
     if content.example.is_none()
@@ -163,12 +161,12 @@ fn fill_in(content: &mut RefOr<Content>, types: &TypeExamples) {
     }
 }
 
-/// All contents of an operation's requests and answers: the description of the answer, the media
-/// type, and the content.
+/// All contents of an operation's requests and responses: the description of the response, the
+/// media type, and the content.
 pub(crate) fn contents(
     operation: &mut Operation,
 ) -> impl Iterator<Item = (&str, &str, &mut Content)> {
-    let taken = operation
+    let requests = operation
         .request_body
         .iter_mut()
         .filter_map(|body| match body {
@@ -179,7 +177,7 @@ pub(crate) fn contents(
             ),
             RefOr::Ref(_) => None,
         });
-    let answered =
+    let responses =
         operation
             .responses
             .responses
@@ -197,13 +195,12 @@ pub(crate) fn contents(
                 }
                 RefOr::Ref(_) => None,
             });
-    taken
-        .flatten()
-        .chain(answered.flatten())
-        .filter_map(|(description, media_type, content)| match content {
+    requests.flatten().chain(responses.flatten()).filter_map(
+        |(description, media_type, content)| match content {
             RefOr::T(content) => Some((description, media_type, content)),
             RefOr::Ref(_) => None,
-        })
+        },
+    )
 }
 
 fn has_example(parameter: &Parameter) -> bool {
@@ -338,7 +335,7 @@ fn text_of(field: &str) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::openapi::document;
+    use crate::openapi::tests::document;
 
     /// If this fails, add the field to the tables above, or `#[schema(example = …)]` to the type.
     #[test]

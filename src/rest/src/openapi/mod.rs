@@ -1,33 +1,30 @@
-//! The OpenAPI description of the REST API, in the files of `openapi/`.
+//! The OpenAPI 3.1 document of the REST API, which members serve at `/openapi.json`.
 //!
-//! The handlers define operations and types. This module adds what operations have in common, and
-//! examples. Members serve the files. A test compares them with the handlers, or writes them
-//! (`make openapi`); so every change of the API appears in reviews. There are two versions: most
-//! tools read OpenAPI 3.1, and 3.2 can describe streams.
+//! The router collects operations and schemas from the handlers. This module adds what operations
+//! have in common, and examples. `openapi/openapi.json` is the golden file (`make openapi`), so
+//! every change of the API appears in a diff.
 
-pub(crate) mod examples;
-pub(crate) mod kinds;
-pub(crate) mod streams;
+mod examples;
+mod kinds;
+mod streams;
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
+use api::Callers;
 use axum::http::Method;
 use recipes::names::Namespace;
 use serde::{Serialize, Serializer};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use utoipa::OpenApi as _;
-use utoipa::openapi::path::{Operation, PathItem};
+use utoipa::openapi::path::Operation;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::server::{Server, ServerBuilder, ServerVariableBuilder};
 use utoipa::openapi::{
     Content, InfoBuilder, KnownFormat, ObjectBuilder, OpenApi, Ref, RefOr, Required,
     ResponseBuilder, Schema, SchemaFormat, Type,
 };
-use utoipa_axum::router::OpenApiRouter;
 
-use crate::all_routes;
-use crate::config::flags::events::Advice;
+use crate::config::flags::events::RefetchEvent;
 use crate::config::watch::{ConfigChange, ConfigReset, ItemChange};
 use crate::elections::events::{Candidates, NoLeader};
 use crate::events::framing::{AuthExpired, Goaway};
@@ -38,9 +35,8 @@ use crate::lists::events::{ListChange, ListPart};
 use crate::locks::events::{LockFree, LockHeld, LockQueue};
 use crate::problem::documents::RequiredScope;
 use crate::problem::{self, ProblemDocument};
-use crate::routes::{Operations, Routes};
+use crate::routes::{Operations, Router, Routes, operations};
 use crate::sessions::events::{LostClaim, RevokeRequested, SessionEnded};
-use crate::state::Rest;
 
 /// The default server. Only the pages about problems and the public keys of fencing tokens have
 /// another one.
@@ -52,78 +48,87 @@ const BASE_OF_NAMESPACE: &str = "/v1/ns/{ns}";
 /// Name of the security scheme.
 const BEARER: &str = "bearer";
 
-const DESCRIPTION: &str = "\
-Locks, elections and configuration for services, over plain HTTP.
+/// The extension of an operation that names its [`Callers`].
+const CALLERS: &str = "x-callers";
 
-**Try it.** Begin with the first operation, `PUT /sessions/{id}`: it opens the session that all examples name.
-
-**Namespaces.** `/v1/…` is the namespace `default`, or that of the access token. `/v1/ns/{ns}/…` is any other one. In \
-namespace `-` the name of a lock is the etcd prefix itself, escaped. Keys and watches belong to the whole store.
-
-**Answers** have the headers `Revision` (of the store) and `Request-Id`. Errors are problems (RFC 9457): \
-`application/problem+json` with a `code` for programs, and a `type` that links to the explanation. Unknown fields and \
-parameters are refused with 400.
-
-**Values.** Session ids are strings. Revisions and fencing tokens are numbers. Durations are strings such as `10s`, \
-`250ms`, `5m` and `1h`, or a number of seconds; answers always have seconds, such as `6.666s`. Timestamps are in RFC \
-3339 and UTC.
-
-**Lists** have `items`, the `revision` that all pages show, and a `next_page_token` unless the page is the last.
-
-**Locks.** A client that was paused may continue to work after it has lost the lock. The fencing token stops it: the \
-token rises with every change of the holder, and the protected resource must refuse a token that is lower than the \
-highest one so far.
-
-**Repeating.** PUT and DELETE are safe to repeat. A POST that creates or adds accepts an `Idempotency-Key`. For 24 \
-hours, a repetition with the same key changes nothing, and gets the first answer from any member. If the first request \
-queued with a new session, the repetition shows the present state of that place.
-
-**Access.** While authentication is on, requests need a token in `Authorization: Bearer`. It is a user's token from \
-`Authenticate` of the etcd API, or an access token of an issuer that the members trust, with the scope that the \
-operation names. A stream ends with `auth-expired` when its token expires. Claims remain.
-
-**Waiting.** A request waits for at most the time in `wait`, and keeps the session alive that it names. A client that \
-closes the connection gives up its place in the queue.";
+const INTRODUCTION: &str = include_str!("introduction.md");
 
 /// The types that only streams use, and the groups of operations. [`kinds`] adds the groups of
 /// recipes.
 #[derive(utoipa::OpenApi)]
 #[openapi(
-    components(schemas(Changes, KeyChange, Snapshot, Reset, Progress, LostClaim, Candidates, NoLeader, LockFree, LockHeld, LockQueue, CursorReset, ListPart, ListChange, Goaway, AuthExpired, RevokeRequested, SessionEnded, ProblemDocument,
-        ConfigChange, ConfigReset, ItemChange, Advice)),
+    components(schemas(
+        Changes, KeyChange, Snapshot, Reset, Progress, LostClaim, Candidates, NoLeader,
+        LockFree, LockHeld, LockQueue, CursorReset, ListPart, ListChange, Goaway, AuthExpired,
+        RevokeRequested, SessionEnded, ProblemDocument, ConfigChange, ConfigReset, ItemChange,
+        RefetchEvent
+    )),
     tags(
-        (name = "sessions", description = "A client holds locks and other claims through a session. When the session ends, \
-            the server releases them all in one step. A session is an etcd lease with a record."),
-        (name = "configuration", description = "Settings and feature flags of applications: drafts, immutable \
-            releases, labels, rollouts in steps, and streams of changes."),
-        (name = "namespaces", description = "The resources of a namespace, its share of the store, and its limit of requests \
-            per second."),
-        (name = "kv", description = "The keys of the store, as etcd's clients see them."),
-        (name = "watch", description = "A snapshot of keys, and then every change, without a gap."),
-        (name = "cluster", description = "The members and their health, and the identity of the caller."),
-        (name = "problems", description = "The meaning of every error."),
+        (
+            name = "sessions",
+            description = "A client holds locks and other claims through a session. When the \
+                session ends, the server releases them all in one step. A session is \
+                an etcd lease with a record."
+        ),
+        (
+            name = "configuration",
+            description = "Settings and feature flags of applications: drafts, immutable \
+                releases, labels, staged rollouts, and streams of changes."
+        ),
+        (
+            name = "namespaces",
+            description = "The resources of a namespace, its storage quota, and its rate limit."
+        ),
+        (
+            name = "kv",
+            description = "The keys of the store, as etcd's clients see them."
+        ),
+        (
+            name = "watch",
+            description = "A snapshot of keys, and then every change, without a gap."
+        ),
+        (
+            name = "cluster",
+            description = "The members and their health, and the identity of the caller."
+        ),
+        (
+            name = "problems",
+            description = "The meaning of every error."
+        ),
     )
 )]
 struct StreamTypes;
 
-/// The complete description.
-pub(crate) fn document() -> OpenApi {
-    let Routes {
-        router, operations, ..
-    } = all_routes();
-    let mut api = OpenApiRouter::<Rest>::with_openapi(head())
-        .merge(router)
-        .into_openapi();
-    finish(&mut api, &operations);
+/// A document whose paths are serialised in order. Swagger UI shows the same order.
+#[derive(Serialize)]
+struct OrderedDocument {
+    #[serde(flatten)]
+    head: Map<String, Value>,
+    paths: OrderedObject<OrderedObject<Value>>,
+}
+
+/// The document of `routes` as JSON, with the operations in the order of their declaration.
+pub(crate) fn render(routes: Routes) -> String {
+    let document = document(routes.router, &routes.operations);
+    let mut head = fields(serde_json::to_value(document).expect("the document is JSON"));
+    let paths = in_order(head.remove("paths").unwrap_or_default(), &routes.operations);
+    serde_json::to_string_pretty(&OrderedDocument { head, paths }).expect("the document is JSON")
+        + "\n"
+}
+
+/// The complete document.
+fn document(router: Router, operations: &Operations) -> OpenApi {
+    let mut api = Router::with_openapi(head()).merge(router).into_openapi();
+    finish(&mut api, operations);
     api
 }
 
-/// The description without operations.
+/// The document without operations.
 fn head() -> OpenApi {
     let info = InfoBuilder::new()
         .title("Quorate")
         .version(env!("CARGO_PKG_VERSION"))
-        .description(Some(DESCRIPTION))
+        .description(Some(INTRODUCTION))
         .build();
     let mut api = StreamTypes::openapi();
     api.info = info;
@@ -143,14 +148,16 @@ fn head() -> OpenApi {
     ]);
     let bearer = HttpBuilder::new()
         .scheme(HttpAuthScheme::Bearer)
-        .description(Some("A token of a user, or an access token"));
+        .description(Some(
+            "A user's token from `POST /v3/auth/authenticate`, or an OIDC access token",
+        ));
     api.components
         .get_or_insert_default()
         .add_security_scheme(BEARER, SecurityScheme::Http(bearer.build()));
     api
 }
 
-/// Completes the description with the common parts of all operations, and with the data of the
+/// Completes the document with the common parts of all operations, and with the data of the
 /// route table. Each operation appears once, with its servers.
 fn finish(document: &mut OpenApi, known: &Operations) {
     let routes = std::mem::take(&mut document.paths.paths);
@@ -164,7 +171,11 @@ fn finish(document: &mut OpenApi, known: &Operations) {
     let paths = routes.map(|(route, mut item)| {
         for (method, operation) in operations(&mut item) {
             finish_operation(operation);
-            operation.security = security(known, &method, &route);
+            if let Some(callers) = known.callers(&method, &route) {
+                operation.security = security(callers, &route);
+                let extensions = operation.extensions.get_or_insert_default();
+                extensions.insert(CALLERS.to_owned(), format!("{callers:?}").into());
+            }
         }
         let (server, path) = route
             .strip_prefix(BASE)
@@ -172,8 +183,7 @@ fn finish(document: &mut OpenApi, known: &Operations) {
         if !in_namespaces.contains(path) {
             item.servers = Some(vec![Server::new(server)]);
         }
-        // OpenAPI has no syntax for a path parameter with slashes.
-        (path.replace("{*", "{"), item)
+        (path.to_owned(), item)
     });
     document.paths.paths = paths.collect();
     kinds::add_tags(document);
@@ -208,39 +218,22 @@ fn bound_numbers(document: &mut OpenApi) {
     }
 }
 
-pub(crate) fn operations(item: &mut PathItem) -> impl Iterator<Item = (Method, &mut Operation)> {
-    let PathItem {
-        get,
-        put,
-        post,
-        delete,
-        patch,
-        ..
-    } = item;
-    let all = [
-        (Method::GET, get),
-        (Method::PUT, put),
-        (Method::POST, post),
-        (Method::DELETE, delete),
-        (Method::PATCH, patch),
-    ];
-    all.into_iter()
-        .filter_map(|(method, operation)| Some((method, operation.as_mut()?)))
-}
-
-/// The scope that an access token needs for an operation, or no token while authentication is off.
-fn security(known: &Operations, method: &Method, path: &str) -> Option<Vec<SecurityRequirement>> {
-    let callers = known.callers(method, path)?;
-    let path = path.replace(['{', '}', '*'], "");
-    let RequiredScope { scope, .. } =
-        RequiredScope::of(callers, &path.parse().ok()?, &Namespace::default())?;
+/// The alternatives for authentication: a token, with the scope that an access token needs, or none
+/// while authentication is off. Swagger UI sends its token only to operations that have this.
+fn security(callers: Callers, route: &str) -> Option<Vec<SecurityRequirement>> {
+    if callers == Callers::Everybody {
+        return None;
+    }
+    let uri = route.replace(['{', '}', '*'], "").parse().ok()?;
+    let scope =
+        RequiredScope::of(callers, &uri, &Namespace::default()).map(|required| required.scope);
     Some(vec![
-        SecurityRequirement::new(BEARER, [scope]),
+        SecurityRequirement::new(BEARER, scope),
         SecurityRequirement::default(),
     ])
 }
 
-/// Adds the parts that handlers leave out: the common parts of streams, the body of refusals, and
+/// Adds the parts that handlers leave out: the common parts of streams, the body of errors, and
 /// any other problem.
 fn finish_operation(operation: &mut Operation) {
     streams::finish(operation);
@@ -278,7 +271,7 @@ fn finish_operation(operation: &mut Operation) {
 
 /// Describes arbitrary bytes as binary, instead of a list of numbers.
 fn finish_content(media_type: &str, content: &mut RefOr<Content>) {
-    if matches!(media_type, "application/octet-stream" | "application/x-tar") {
+    if media_type == "application/octet-stream" {
         let binary = SchemaFormat::KnownFormat(KnownFormat::Binary);
         let bytes = ObjectBuilder::new()
             .schema_type(Type::String)
@@ -288,7 +281,7 @@ fn finish_content(media_type: &str, content: &mut RefOr<Content>) {
 }
 
 /// A JSON object that keeps the order of its fields.
-pub(crate) struct OrderedObject<T>(pub(crate) Vec<(String, T)>);
+struct OrderedObject<T>(Vec<(String, T)>);
 
 impl<T: Serialize> Serialize for OrderedObject<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -296,58 +289,69 @@ impl<T: Serialize> Serialize for OrderedObject<T> {
     }
 }
 
-/// The paths of a description and their operations, in the order of the routes. The console shows
-/// the same order.
-pub(crate) fn in_order(api: &Value, known: &Operations) -> OrderedObject<OrderedObject<Value>> {
-    let fields = |value: &Value| value.as_object().cloned().unwrap_or_default().into_iter();
-    let mut paths = Vec::new();
-    for (path, item) in fields(&api["paths"]) {
+/// Sorts paths and their operations in the order of the routes.
+fn in_order(paths: Value, known: &Operations) -> OrderedObject<OrderedObject<Value>> {
+    let mut sorted = Vec::new();
+    for (path, item) in fields(paths) {
         let route = format!("{}{path}", server_of(&item));
-        let place = |(method, _): &(String, Value)| known.place(method, &route);
-        let mut item: Vec<_> = fields(&item).collect();
-        item.sort_by_key(place);
-        paths.push((item.iter().find_map(place), (path, OrderedObject(item))));
+        let position = |(method, _): &(String, Value)| {
+            let method: Method = method.to_ascii_uppercase().parse().ok()?;
+            known.position(&method, &route)
+        };
+        let mut item: Vec<_> = fields(item).into_iter().collect();
+        item.sort_by_key(position);
+        // OpenAPI has no syntax for a path parameter with slashes.
+        let path = path.replace("{*", "{");
+        sorted.push((item.iter().find_map(position), (path, OrderedObject(item))));
     }
-    paths.sort_by_key(|(place, _)| *place);
-    OrderedObject(paths.into_iter().map(|(_, path)| path).collect())
+    sorted.sort_by_key(|(position, _)| *position);
+    OrderedObject(sorted.into_iter().map(|(_, path)| path).collect())
+}
+
+/// The fields of a JSON object.
+fn fields(object: Value) -> Map<String, Value> {
+    match object {
+        Value::Object(fields) => fields,
+        _ => Map::new(),
+    }
 }
 
 /// The first server of a path, without the slash at its end.
-pub(crate) fn server_of(item: &Value) -> &str {
+fn server_of(item: &Value) -> &str {
     item["servers"][0]["url"]
         .as_str()
         .unwrap_or(BASE)
         .trim_end_matches('/')
 }
 
-/// Compares a file of the repository with its generated text. `make openapi` writes the text first.
-pub(crate) fn check_file(name: &str, text: &str) {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../..")
-        .join(name);
-    if std::env::var_os("QUORATE_WRITE_OPENAPI").is_some() {
-        std::fs::write(&file, text).expect("a writable file");
-    }
-    let known = std::fs::read_to_string(&file).expect("a readable file");
-    assert!(
-        known == text,
-        "{name} differs from the code: run \"make openapi\" and review the change"
-    );
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::Map;
+    use std::path::Path;
+
     use utoipa::openapi::path::ParameterIn;
 
     use super::*;
+    use crate::all_routes;
 
-    /// The content of a description file.
-    #[derive(Serialize)]
-    struct File {
-        #[serde(flatten)]
-        rest: Map<String, Value>,
-        paths: OrderedObject<OrderedObject<Value>>,
+    pub(super) fn document() -> OpenApi {
+        let routes = all_routes();
+        super::document(routes.router, &routes.operations)
+    }
+
+    /// Compares a file of the repository with its generated text. `make openapi` writes the text
+    /// first.
+    pub(super) fn check_file(name: &str, text: &str) {
+        let file = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../..")
+            .join(name);
+        if std::env::var_os("QUORATE_WRITE_OPENAPI").is_some() {
+            std::fs::write(&file, text).expect("a writable file");
+        }
+        let known = std::fs::read_to_string(&file).expect("a readable file");
+        assert!(
+            known == text,
+            "{name} differs from the code: run \"make openapi\" and review the change"
+        );
     }
 
     fn all_operations(document: &mut OpenApi) -> Vec<(String, Operation)> {
@@ -360,24 +364,15 @@ mod tests {
     }
 
     #[test]
-    fn the_openapi_files_match_the_handlers() {
-        let document = document();
-        let operations = all_routes().operations;
-        let descriptions = [
-            (
-                "openapi/openapi.json",
-                serde_json::to_value(&document).unwrap(),
-            ),
-            ("openapi/openapi-3.2.json", streams::with_items(&document)),
-        ];
-        for (name, description) in descriptions {
-            let paths = in_order(&description, &operations);
-            let mut rest = description.as_object().unwrap().clone();
-            rest.remove("paths");
-            check_file(
-                name,
-                &(serde_json::to_string_pretty(&File { rest, paths }).unwrap() + "\n"),
-            );
+    fn the_golden_file_matches_the_router() {
+        check_file("openapi/openapi.json", &render(all_routes()));
+    }
+
+    #[test]
+    fn every_operation_that_needs_a_token_declares_it() {
+        for (path, operation) in all_operations(&mut document()) {
+            let is_public = operation.extensions.unwrap()[CALLERS] == "Everybody";
+            assert_eq!(operation.security.is_none(), is_public, "{path}");
         }
     }
 
@@ -397,7 +392,7 @@ mod tests {
 
     #[test]
     fn every_path_has_the_servers_that_serve_it() {
-        let api = serde_json::to_value(document()).unwrap();
+        let api: Value = serde_json::from_str(&render(all_routes())).unwrap();
         assert_eq!(
             [&api["servers"][0]["url"], &api["servers"][1]["url"]],
             [BASE, BASE_OF_NAMESPACE]
@@ -423,6 +418,7 @@ mod tests {
     #[test]
     fn every_part_of_a_path_is_described() {
         for (path, operation) in all_operations(&mut document()) {
+            let path = path.replace("{*", "{");
             let named: BTreeSet<&str> = path.split(['{', '}']).skip(1).step_by(2).collect();
             let parameters = operation.parameters.unwrap_or_default();
             let described = parameters.iter().filter_map(|parameter| match parameter {

@@ -2,10 +2,11 @@
 //! that never changes.
 //!
 //! A handler returns a [`Problem`]. The envelope around all routes serialises it, because only the
-//! envelope has the request's id. [`Facts`] has the fields of single kinds, so that all problems
-//! are one type with one schema. `from_error.rs` maps a member's errors to kinds.
+//! envelope has the request's id. [`ProblemExtensions`] has the fields of single kinds, so that all
+//! problems are one type with one schema. `from_error.rs` maps a member's errors to kinds.
 
 pub(crate) mod documents;
+mod from_configuration;
 pub(crate) mod from_error;
 pub(crate) mod kind;
 pub(crate) mod pages;
@@ -21,7 +22,7 @@ use utoipa::ToSchema;
 
 use crate::problem::documents::{Holder, RequiredScope, Violation};
 pub(crate) use crate::problem::kind::Kind;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 
 /// The media type of problems.
 pub(crate) const CONTENT_TYPE: &str = "application/problem+json";
@@ -38,12 +39,12 @@ struct Content {
     revision: Option<Revision>,
     /// Whether `detail` names the cause of a refusal.
     names_cause: bool,
-    facts: Facts,
+    extensions: ProblemExtensions,
 }
 
 /// Fields that only some kinds of problems have.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
-pub(crate) struct Facts {
+pub(crate) struct ProblemExtensions {
     /// `unknown`: a write may have happened, or may still happen. Repeat the same PUT or DELETE, or
     /// the POST with the same `Idempotency-Key`, to find out. That is safe.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,7 +64,7 @@ pub(crate) struct Facts {
     /// Version of the current release; 0 when there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) current_version: Option<u64>,
-    /// Violations of the schema.
+    /// Violations of the schema, or mistakes in flags.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) errors: Option<Vec<Violation>>,
     /// Names of the quotas that are used up. The draft of the `RateLimit` headers defines the name
@@ -99,32 +100,32 @@ pub(crate) struct ProblemDocument {
     /// Name of the kind, for programs: the last part of `type`.
     #[schema(examples("lock-held"))]
     pub(crate) code: &'static str,
-    /// `Request-Id` of the answer.
+    /// `Request-Id` of the response.
     pub(crate) request_id: String,
-    /// Store revision at the time of the answer.
+    /// Store revision at the time of the response.
     pub(crate) revision: i64,
     /// Whether the failure is temporary, so that a client may repeat the request automatically.
     pub(crate) retryable: bool,
     /// Delay before the next try.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) retry_after: Option<Span>,
+    pub(crate) retry_after: Option<ApiDuration>,
     /// Fields of this kind.
     #[serde(flatten)]
-    pub(crate) facts: Facts,
+    pub(crate) extensions: ProblemExtensions,
 }
 
 impl Problem {
     /// A problem of `kind`; `detail` describes this occurrence.
     pub(crate) fn new(kind: Kind, detail: impl Into<String>) -> Self {
         let detail = detail.into();
-        let facts = Facts::default();
+        let extensions = ProblemExtensions::default();
         Self(Box::new(Content {
             kind,
             detail,
             retry_after: None,
             revision: None,
             names_cause: false,
-            facts,
+            extensions,
         }))
     }
 
@@ -161,8 +162,8 @@ impl Problem {
     }
 
     /// The same with facts.
-    pub(crate) fn with(mut self, facts: Facts) -> Self {
-        self.0.facts = facts;
+    pub(crate) fn with(mut self, extensions: ProblemExtensions) -> Self {
+        self.0.extensions = extensions;
         self
     }
 
@@ -177,8 +178,8 @@ impl Problem {
     }
 
     /// Fields of its kind.
-    pub(crate) fn facts_mut(&mut self) -> &mut Facts {
-        &mut self.0.facts
+    pub(crate) fn extensions_mut(&mut self) -> &mut ProblemExtensions {
+        &mut self.0.extensions
     }
 
     /// The store revision that it belongs to, if that matters.
@@ -191,7 +192,7 @@ impl Problem {
         self.0.retry_after
     }
 
-    /// Its document for the answer to request `request_id`. `revision` counts unless the problem
+    /// Its document for the response to request `request_id`. `revision` counts unless the problem
     /// has a revision of its own.
     pub(crate) fn into_document(self, request_id: String, revision: Revision) -> ProblemDocument {
         let Content {
@@ -199,7 +200,7 @@ impl Problem {
             detail,
             retry_after,
             revision: seen_at,
-            facts,
+            extensions,
             ..
         } = *self.0;
         ProblemDocument {
@@ -211,8 +212,8 @@ impl Problem {
             request_id,
             revision: seen_at.unwrap_or(revision).get(),
             retryable: kind.is_retryable(retry_after.is_some()),
-            retry_after: retry_after.map(Span::from),
-            facts,
+            retry_after: retry_after.map(ApiDuration::from),
+            extensions,
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use api::audit::Trail;
+use api::audit::SharedOrigin;
 use api::{Callers, Credentials, TokenGrant};
 use axum::extract::{FromRequestParts, MatchedPath};
 use axum::http::request::Parts;
@@ -144,7 +144,7 @@ impl FromRequestParts<Rest> for Caller {
             Some(Self(identity, expires_at)) => (identity, expires_at),
             None => identify(parts, rest).await.map_err(Problem::of_read)?,
         };
-        Trail::identify(&parts.extensions, &identity.user);
+        SharedOrigin::identify(&parts.extensions, &identity.user);
         if !rate_limit::is_never_refused(&parts.method, parts.uri.path())
             && !rest.user_rates.has_one_more(&identity.client())
         {

@@ -14,11 +14,11 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::problem::Problem;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::query::Query;
 
-/// Memory in bytes that the parsed JSON of one page or one configuration may need.
-pub(crate) const PARSED_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Memory in bytes that the parsed JSON of one page may need.
+const PARSED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Encoding of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -81,7 +81,7 @@ pub(crate) struct KeyDocument {
     /// Time until the key expires without a keepalive for its session. Absent in lists, for older
     /// revisions, and if no leader answers.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) expires_in: Option<Span>,
+    pub(crate) expires_in: Option<ApiDuration>,
 }
 
 impl RequestedEncoding {
@@ -121,13 +121,13 @@ impl RequestedEncoding {
     pub(crate) fn fitting<'v>(self, values: impl Iterator<Item = &'v [u8]>) -> usize {
         let mut memory = 0;
         let fitting = values.take_while(|value| {
-            let has_room = memory < PARSED_BYTES_MAX;
+            let has_capacity = memory < PARSED_BYTES_MAX;
             memory += if self == Self::Json {
                 json_memory(value)
             } else {
                 0
             };
-            has_room
+            has_capacity
         });
         fitting.count()
     }

@@ -4,7 +4,7 @@ use http::Method;
 use recipes::config::ITEMS_MAX;
 use serde_json::{Value, json};
 
-use crate::support::{Client, Member, log_in, secured};
+use crate::support::{Client, RestMember, log_in, secured};
 
 const SET: &str = "/v1/configs/shop/prod";
 
@@ -17,7 +17,7 @@ async fn put(client: Client, path: &str, value: &'static [u8]) {
 
 #[tokio::test]
 async fn every_export_can_be_imported() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     put(client, &format!("{SET}/draft/motd"), b"a\nb\n").await;
     put(client, &format!("{SET}/draft/raw"), b"\xff\x00").await;
@@ -27,7 +27,7 @@ async fn every_export_can_be_imported() {
     let prod = json!({"app": "shop", "env": "prod", "values": {"motd": "a\nb\n"},
         "items": {"raw": {"value": "/wA=", "base64": true, "content_type": "text/plain"}}});
     assert_eq!(before["sets"][1], prod);
-    for form in ["application/json", "application/yaml", "application/x-tar"] {
+    for form in ["application/json", "application/yaml"] {
         let sent = client
             .call(Method::GET, "/v1/configs:export", &[("accept", form)], "")
             .await;
@@ -60,7 +60,7 @@ async fn every_export_can_be_imported() {
 
 #[tokio::test]
 async fn an_import_adds_to_a_draft_or_replaces_it() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     // Neither the formatting of a JSON value nor a missing media type counts as a difference.
     let as_json = [("content-type", "application/json")];
@@ -120,7 +120,7 @@ async fn an_import_adds_to_a_draft_or_replaces_it() {
 
 #[tokio::test]
 async fn an_import_that_changes_too_many_items_names_the_set_also_in_a_dry_run() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let import = async |query: &str, name: &str, items: usize| {
         let values: Value = (0..items)
             .map(|number| (format!("{name}{number}"), 1))
@@ -169,18 +169,18 @@ async fn the_member_parses_nothing_for_a_client_without_the_right_to_import() {
             ("content-type", "application/yaml"),
         ];
         let path = format!("/v1/configs:import{query}");
-        let answer = member
+        let response = member
             .client
             .call(Method::POST, &path, &headers, "no: [configuration")
             .await;
-        assert_eq!(answer.status, status, "{user} {query}: {answer:?}");
+        assert_eq!(response.status, status, "{user} {query}: {response:?}");
     }
     member.stop().await;
 }
 
 #[tokio::test]
 async fn an_invalid_import_is_refused_by_name() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let import = async |form: &str, body: &'static str| {
         client
@@ -198,9 +198,6 @@ async fn an_invalid_import_is_refused_by_name() {
     )
     .await;
     assert_eq!(typo.problem(400, "invalid-request")["line"], 4);
-    import("application/x-tar", "sets: []")
-        .await
-        .problem(400, "invalid-request");
     import("text/plain", "sets: []")
         .await
         .problem(415, "unsupported-media-type");

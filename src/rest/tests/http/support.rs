@@ -1,11 +1,10 @@
 //! A member on a free port of the loopback interface, HTTP clients, and users.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use api::{AccessTokens, FencingKeys, Options, SecretKey, Server};
+use api::{AccessTokens, FencingKeys, Options, SecretKey};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
@@ -16,28 +15,21 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use jwt::{Algorithm, EncodingKey, Header, encode};
-use model::{Access, AuthCommand, Identity, KeyRange, Limits, Permission, ROOT};
-use node::{
-    AutoCompaction, ClusterState, Config, Handle, InitialCluster, LoginPriority, Node, PeerListen,
-};
+use model::{Access, AuthCommand, Identity, KeyRange, Permission, ROOT};
+use node::{Handle, LoginPriority};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch as latest;
+use testkit::{Poller, TIMEOUT};
+use tokio::net::TcpStream;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout};
 
-/// Longest time that a test waits for an expected event.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
-
-/// A claim that keeps its place in the queue although the request does not wait.
-pub(crate) const KEEP: &str = r#"{"keep_place":true}"#;
+/// A claim that keeps its position in the queue although the request does not wait.
+pub(crate) const KEEP: &str = r#"{"keep_position":true}"#;
 
 pub(crate) const EPOCH: &str = "cdf818194e3a8c32";
-
-const PEER_URL: &str = "http://localhost:2380";
 
 /// Options of the server, with a key for secrets and one for fencing tokens.
 fn options() -> Options {
@@ -48,102 +40,45 @@ fn options() -> Options {
         STANDARD.encode(key)
     );
     Options {
+        schema_program: Some(env!("CARGO_BIN_EXE_test-schema-checker").into()),
         config_secret_key: Some(SecretKey::new([7; 32])),
         fencing_keys: Some(FencingKeys::from_pem(&key, &[]).expect("a key that signs")),
         ..Options::default()
     }
 }
 
-/// A running member. Dropping it deletes its data.
-pub(crate) struct Member {
+/// A running member with a client of its REST API.
+pub(crate) struct RestMember {
     pub(crate) client: Client,
-    node: Node,
-    stop: latest::Sender<bool>,
-    serving: JoinHandle<()>,
-    data: TempDir,
+    member: testkit_member::Member,
 }
 
-impl Member {
+impl RestMember {
     pub(crate) async fn start() -> Self {
         Self::start_with(options()).await
     }
 
     pub(crate) async fn start_with(options: Options) -> Self {
-        let data = tempfile::tempdir().expect("a directory");
-        let data_dir = data.path().join("member");
-        // Without this file, the ids of member and cluster would be random.
-        std::fs::create_dir_all(&data_dir).expect("a directory");
-        std::fs::write(data_dir.join("id"), "8e9e05c52164694d\n").expect("a file");
-        let config = Config {
-            name: "default".to_owned(),
-            data_dir,
-            wal_dir: None,
-            initial_cluster: InitialCluster {
-                members: BTreeMap::from([("default".to_owned(), vec![PEER_URL.to_owned()])]),
-                token: "etcd-cluster".to_owned(),
-                state: ClusterState::New,
-            },
-            listens_for_cluster: false,
-            discovery: None,
-            peer_urls: vec![PEER_URL.to_owned()],
-            peer_listen: PeerListen::At(vec!["http://127.0.0.1:0".to_owned()]),
-            peer_tls: None,
-            client_urls: vec!["http://localhost:2379".to_owned()],
-            heartbeat_interval: Duration::from_millis(100),
-            election_timeout: Duration::from_millis(1000),
-            snapshot_count: 10_000,
-            catch_up_entries: node::CATCH_UP_ENTRIES,
-            request_bytes_max: 1_572_864,
-            limits: Limits::default(),
-            auto_compaction: AutoCompaction::Off,
-            watch_progress_interval: Duration::from_secs(600),
-            strict_reconfig_check: true,
-            learners_max: 1,
-            may_vote: true,
-            auto_membership: true,
-            upkeep: node::Upkeep::default(),
-            auth: node::AuthConfig {
-                bcrypt_cost: "4".parse().expect("a cost"),
-                ..Default::default()
-            },
-        };
-        let node = Node::start(config).await.expect("a member");
-        node.announced().await;
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let member = testkit_member::Member::start_with(options).await;
         let client = Client {
-            address: listener.local_addr().expect("an address"),
+            address: member.address,
         };
-        let (stop, stopping) = latest::channel(false);
-        let serving =
-            tokio::spawn(Server::new(node.handle(), options, rest::router).run(listener, stopping));
-        Self {
-            client,
-            node,
-            stop,
-            serving,
-            data,
-        }
+        Self { client, member }
     }
 
     /// Direct access to the member, without HTTP.
     pub(crate) fn handle(&self) -> Handle {
-        self.node.handle()
+        self.member.handle()
     }
 
-    pub(crate) fn begin_to_stop(&self) {
-        self.stop.send_replace(true);
+    pub(crate) fn begin_shutdown(&self) {
+        self.member.begin_shutdown();
     }
 
     /// Stops the server, then the member. The data directory exists until the returned value is
     /// dropped.
     pub(crate) async fn stop(self) -> TempDir {
-        self.begin_to_stop();
-        timeout(PATIENCE, self.serving)
-            .await
-            .expect("the port ends")
-            .expect("without a panic");
-        self.node.stop().await.expect("the member ends well");
-        self.data
+        self.member.stop().await
     }
 }
 
@@ -153,15 +88,15 @@ pub(crate) struct Client {
     address: SocketAddr,
 }
 
-/// An answer.
+/// A response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct TestResponse {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl Answer {
+impl TestResponse {
     #[track_caller]
     pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
@@ -200,16 +135,16 @@ impl Answer {
 }
 
 impl Client {
-    pub(crate) async fn get(self, path: &str) -> Answer {
+    pub(crate) async fn get(self, path: &str) -> TestResponse {
         self.call(Method::GET, path, &[], "").await
     }
 
-    pub(crate) async fn delete(self, path: &str) -> Answer {
+    pub(crate) async fn delete(self, path: &str) -> TestResponse {
         self.call(Method::DELETE, path, &[], "").await
     }
 
     /// Sends a document.
-    pub(crate) async fn put(self, path: &str, document: &str) -> Answer {
+    pub(crate) async fn put(self, path: &str, document: &str) -> TestResponse {
         self.call(
             Method::PUT,
             path,
@@ -220,7 +155,7 @@ impl Client {
     }
 
     /// Sends a document.
-    pub(crate) async fn post(self, path: &str, document: &str) -> Answer {
+    pub(crate) async fn post(self, path: &str, document: &str) -> TestResponse {
         self.call(
             Method::POST,
             path,
@@ -236,34 +171,34 @@ impl Client {
         path: &str,
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
-    ) -> Answer {
-        let answer = self.ask(method, path, headers, body).await;
+    ) -> TestResponse {
+        let response = self.send_request(method, path, headers, body).await;
         assert!(
-            !answer.header("request-id").is_empty() && !answer.header("revision").is_empty(),
-            "{answer:?}"
+            !response.header("request-id").is_empty() && !response.header("revision").is_empty(),
+            "{response:?}"
         );
-        answer
+        response
     }
 
     /// Sends a request to any path, also outside the REST API.
-    pub(crate) async fn ask(
+    pub(crate) async fn send_request(
         self,
         method: Method,
         path: &str,
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
-    ) -> Answer {
+    ) -> TestResponse {
         let mut connections = JoinSet::new();
         let response = self
             .send(&mut connections, method, path, headers, body.into())
             .await;
         let status = response.status().as_u16();
         let headers = response.headers().clone();
-        let body = timeout(PATIENCE, response.into_body().collect())
+        let body = timeout(TIMEOUT, response.into_body().collect())
             .await
             .expect("the body ends")
             .expect("whole");
-        Answer {
+        TestResponse {
             status,
             headers,
             body: body.to_bytes(),
@@ -327,10 +262,10 @@ impl Client {
             request = request.header(*name, *value);
         }
         let request = request.body(Full::new(body)).expect("a request");
-        timeout(PATIENCE, sender.send_request(request))
+        timeout(TIMEOUT, sender.send_request(request))
             .await
-            .expect("an answer comes")
-            .expect("an answer")
+            .expect("a response comes")
+            .expect("a response")
     }
 
     /// Opens a session that outlives the test; returns its id.
@@ -344,16 +279,15 @@ impl Client {
 
     /// Returns when this many claims wait for the lock.
     pub(crate) async fn until_waiting(self, lock: &str, waiting: i64) {
-        let deadline = Instant::now() + PATIENCE;
+        let poller = Poller::start();
         loop {
             let state = self.get(&format!("/v1/locks/{lock}")).await.expect(200);
             if state["waiting"] == waiting {
                 return;
             }
-            assert!(
-                Instant::now() < deadline,
-                "{waiting} shall wait, but: {state}"
-            );
+            poller
+                .wait(&format!("{waiting} shall wait, but: {state}"))
+                .await;
         }
     }
 }
@@ -425,7 +359,7 @@ impl Events {
                 let block = self.buffer.split_to(at + end.len());
                 return Some(String::from_utf8(block[..at].to_vec()).expect("text"));
             }
-            let frame = timeout(PATIENCE, self.body.frame())
+            let frame = timeout(TIMEOUT, self.body.frame())
                 .await
                 .expect("something comes")?;
             self.buffer.extend_from_slice(frame.ok()?.data_ref()?);
@@ -433,7 +367,7 @@ impl Events {
     }
 }
 
-/// Parses a duration in an answer, in seconds.
+/// Parses a duration in a response, in seconds.
 #[track_caller]
 pub(crate) fn seconds(duration: &Value) -> f64 {
     let seconds = duration
@@ -444,7 +378,7 @@ pub(crate) fn seconds(duration: &Value) -> f64 {
 
 /// Waits for the result of a task.
 pub(crate) async fn joined<T>(task: JoinHandle<T>) -> T {
-    timeout(PATIENCE, task)
+    timeout(TIMEOUT, task)
         .await
         .expect("the task ends")
         .expect("without a panic")
@@ -458,7 +392,7 @@ pub(crate) async fn until_written(
     mut request: Pin<&mut impl Future>,
 ) {
     let range = KeyRange::prefix(Bytes::copy_from_slice(prefix.as_bytes()));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let count = async || {
         handle
             .count(&Identity::cluster(), range.clone())
@@ -479,8 +413,8 @@ pub(crate) async fn until_written(
 /// A member with authentication on, which trusts these issuers. The passwords of its users are
 /// their names: `svc` may write in `/default/`, `reader` may read there, `alice` may write in
 /// `/alice/`, and `nobody` has no permission.
-pub(crate) async fn secured(access_tokens: Option<AccessTokens>) -> Member {
-    let member = Member::start_with(Options {
+pub(crate) async fn secured(access_tokens: Option<AccessTokens>) -> RestMember {
+    let member = RestMember::start_with(Options {
         access_tokens,
         ..options()
     })
@@ -544,7 +478,7 @@ pub(crate) async fn secured(access_tokens: Option<AccessTokens>) -> Member {
 }
 
 /// The `Authorization` header of a user of [`secured`].
-pub(crate) async fn log_in(member: &Member, name: &str) -> String {
+pub(crate) async fn log_in(member: &RestMember, name: &str) -> String {
     let user = name.to_owned();
     let password = name.to_owned();
     let (_, token) = member
@@ -572,7 +506,7 @@ impl Issuer {
         let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let key =
             EncodingKey::from_ec_pem(pair.serialize_pem().as_bytes()).expect("a key to sign with");
-        let jwk = jwt::jwk::public_half(&key, Algorithm::ES256).expect("its public half");
+        let jwk = jwt::jwk::public_key_of(&key, Algorithm::ES256).expect("its public half");
         let jwks = files.path().join("jwks.json");
         std::fs::write(&jwks, json!({"keys": [jwk]}).to_string()).expect("written");
         let issuers = json!([{"issuer": ISSUER, "audiences": ["quorate"], "jwks_file": jwks}]);
@@ -584,7 +518,17 @@ impl Issuer {
         }
     }
 
-    pub(crate) fn believed(&self) -> Option<AccessTokens> {
+    /// Lets its tokens name raw key prefixes.
+    pub(crate) fn with_raw_keys(self) -> Self {
+        let path = self.files.path().join("issuers.json");
+        let text = std::fs::read(&path).expect("a file");
+        let mut issuers: Value = serde_json::from_slice(&text).expect("JSON");
+        issuers[0]["raw_keys"] = json!(true);
+        std::fs::write(path, issuers.to_string()).expect("written");
+        self
+    }
+
+    pub(crate) fn access_tokens(&self) -> Option<AccessTokens> {
         Some(
             AccessTokens::of_file(&self.files.path().join("issuers.json"))
                 .expect("a list of issuers"),
@@ -600,7 +544,7 @@ impl Issuer {
     /// The same for one entry of `coord`.
     pub(crate) fn token_in(
         &self,
-        place: &Value,
+        prefix: &Value,
         subject: &str,
         scope: &str,
         seconds: i64,
@@ -611,7 +555,7 @@ impl Issuer {
             .as_secs();
         let claims = json!({
             "iss": ISSUER, "sub": subject, "aud": "quorate", "exp": now.saturating_add_signed(seconds), "scope": scope,
-            "coord": [place],
+            "coord": [prefix],
         });
         let head = Header {
             typ: Some("at+jwt".to_owned()),

@@ -4,6 +4,7 @@ use axum::extract::State;
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
+use configuration::set::ConfigSet;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
 use recipes::config::{Expect, LabelOutcome, MoveLabel, number};
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use utoipa::ToSchema;
 
 use crate::config::draft::named;
 use crate::config::releases::publish::rollout_active;
-use crate::config::set::{ConfigSet, LabelPath, SetParams, SetPath};
+use crate::config::set::{LabelPath, SetParams, SetPath, set_url};
 use crate::lists::Listing;
 use crate::locks::if_lock::{Guarded, IfLock};
 use crate::problem::{Kind, Problem};
@@ -54,7 +55,7 @@ impl LabelDocument {
     fn of(set: &ConfigSet, name: &str, kv: &KeyValue) -> Option<Self> {
         Some(Self {
             name: name.to_owned(),
-            resource: format!("{}/labels/{name}", set.url()),
+            resource: format!("{}/labels/{name}", set_url(set)),
             version: number(&kv.value)?,
             mod_revision: kv.mod_revision.get(),
         })
@@ -83,7 +84,7 @@ pub(crate) async fn list(
     let page = Page::of(&mut query, &folder)?;
     query.finish()?;
     let read = match &page.from {
-        Some(place) => RangeRequest::new(after(&folder, &place.after)).at(place.revision),
+        Some(cursor) => RangeRequest::new(after(&folder, &cursor.after)).at(cursor.revision),
         None => RangeRequest::new(set.folder("labels/")),
     };
     let read = rest
@@ -94,7 +95,7 @@ pub(crate) async fn list(
     let revision = page
         .from
         .as_ref()
-        .map_or(read.revision, |place| place.revision);
+        .map_or(read.revision, |cursor| cursor.revision);
     let last = read
         .kvs
         .last()
@@ -194,7 +195,7 @@ pub(crate) async fn put(
         .await?
         .0;
     let (revision, found) = read(&rest, &caller, &set, &label).await?;
-    // Another client may have moved the label since. The answer shows the present state.
+    // Another client may have moved the label since. The response shows the present state.
     let found = found.ok_or_else(|| {
         Problem::new(Kind::ConfigNotFound, format!("label {label} is gone again"))
     })?;

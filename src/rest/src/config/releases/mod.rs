@@ -2,7 +2,6 @@
 //! releases.
 
 pub(crate) mod cache;
-pub(crate) mod diff;
 pub(crate) mod labels;
 pub(crate) mod metadata;
 pub(crate) mod publish;
@@ -15,16 +14,18 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, ETAG};
 use axum::response::{IntoResponse, Response};
+use configuration::diff::{JsonPatch, diff};
+use configuration::item::size;
+use configuration::set::{check_name, parse_version};
 use model::{KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
 use recipes::config::{about_key, number, version_of_release};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::config::item::{ItemDocument, Plain, View, document, size};
-use crate::config::releases::diff::{JsonPatch, diff};
+use crate::config::item::{ItemDocument, Plain, View, document};
 use crate::config::releases::metadata::ReleaseMetadata;
 use crate::config::releases::read::{about, base_at, release_at};
-use crate::config::set::{ReleasePath, SetParams, SetPath, check_name, parse_version};
+use crate::config::set::{ReleasePath, SetParams, SetPath};
 use crate::lists::Listing;
 use crate::middleware::envelope::REVISION;
 use crate::problem::Problem;
@@ -45,7 +46,7 @@ use crate::state::Rest;
 pub(crate) struct ReleasedDocument {
     /// The release.
     #[serde(flatten)]
-    pub(crate) about: AboutRelease,
+    pub(crate) about: ReleaseSummary,
     /// The label of the release.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) label: Option<String>,
@@ -64,7 +65,7 @@ pub(crate) struct ReleasedDocument {
 pub(crate) struct ReleaseDocument {
     /// The release.
     #[serde(flatten)]
-    pub(crate) about: AboutRelease,
+    pub(crate) about: ReleaseSummary,
     /// All its items as plain JSON.
     #[serde(flatten)]
     pub(crate) plain: Plain,
@@ -77,7 +78,7 @@ pub(crate) struct ReleaseDocument {
 
 /// Metadata of a release.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct AboutRelease {
+pub(crate) struct ReleaseSummary {
     /// Its number: the number of the release before it plus one.
     pub(crate) version: u64,
     /// The release that was live before, to which its changes refer. Absent for the first.
@@ -107,14 +108,14 @@ pub(crate) struct AboutRelease {
 pub(crate) struct ListedRelease {
     /// The release.
     #[serde(flatten)]
-    pub(crate) about: AboutRelease,
+    pub(crate) about: ReleaseSummary,
     /// Number of its items.
     pub(crate) item_count: usize,
     /// Labels that name it.
     pub(crate) labels: Vec<String>,
 }
 
-impl AboutRelease {
+impl ReleaseSummary {
     /// The metadata of release `version`.
     pub(crate) fn of(version: u64, about: &ReleaseMetadata) -> Self {
         Self {
@@ -162,9 +163,9 @@ pub(crate) async fn list(
     let revision = page
         .from
         .as_ref()
-        .map_or(labels.revision, |place| place.revision);
+        .map_or(labels.revision, |cursor| cursor.revision);
     let end = match &page.from {
-        Some(place) => number(&place.after),
+        Some(cursor) => number(&cursor.after),
         None => {
             let latest = read(
                 &rest,
@@ -196,7 +197,7 @@ pub(crate) async fn list(
         revision,
     )
     .await?;
-    let answer = || {
+    let response = || {
         let mut labels = names_by_version(&labels.kvs);
         let mut items = Vec::new();
         let mut size = PageSize::default();
@@ -214,12 +215,12 @@ pub(crate) async fn list(
                 break;
             }
         }
-        let place = PageToken {
+        let cursor = PageToken {
             revision,
             prefix: folder,
             after: oldest.to_string().into(),
         };
-        let next_page_token = (oldest > 1).then(|| place.encode());
+        let next_page_token = (oldest > 1).then(|| cursor.encode());
         reply(
             StatusCode::OK,
             revision,
@@ -236,7 +237,7 @@ pub(crate) async fn list(
         .run(
             &set.namespace,
             bytes_of(labels.kvs.iter().chain(&found.kvs)),
-            answer,
+            response,
         )
         .await)
 }
@@ -284,7 +285,7 @@ fn listed(record: &KeyValue, labels: &mut BTreeMap<u64, Vec<String>>) -> Option<
     let version = version_of_release(&record.key)?;
     let about = ReleaseMetadata::read(&record.value);
     Some(ListedRelease {
-        about: AboutRelease::of(version, &about),
+        about: ReleaseSummary::of(version, &about),
         item_count: about.item_count,
         labels: labels.remove(&version).unwrap_or_default(),
     })
@@ -299,7 +300,7 @@ fn listed(record: &KeyValue, labels: &mut BTreeMap<u64, Vec<String>>) -> Option<
     params(
         SetParams,
         ("version" = i64, Path, description = "The release's number", example = 1),
-        ("view" = Option<String>, Query, description = "`values` answers with the object of values alone, `full` adds the metadata of each \
+        ("view" = Option<String>, Query, description = "`values` returns the object of values alone, `full` adds the metadata of each \
             item"),
     ),
     responses(
@@ -320,7 +321,7 @@ pub(crate) async fn show(
     let etag = [(ETAG, format!("\"{version}\""))];
     let bytes = size(&release.items);
     if view == View::Values {
-        let answer = || {
+        let response = || {
             reply(
                 StatusCode::OK,
                 revision,
@@ -328,26 +329,26 @@ pub(crate) async fn show(
                 &Plain::of(&release.items).values,
             )
         };
-        return Ok(rest.rendering.run(&set.namespace, bytes, answer).await);
+        return Ok(rest.rendering.run(&set.namespace, bytes, response).await);
     }
     let about = about(&rest, &caller, &set, version).await?;
-    let answer = || {
+    let response = || {
         let items = release
             .items
             .iter()
             .map(|(key, item)| (key.clone(), document(item)));
         let document = ReleaseDocument {
-            about: AboutRelease::of(version, &about),
+            about: ReleaseSummary::of(version, &about),
             plain: Plain::of(&release.items),
             items: (view == View::Full).then(|| items.collect()),
             revision: revision.get(),
         };
         reply(StatusCode::OK, revision, etag, &document)
     };
-    Ok(rest.rendering.run(&set.namespace, bytes, answer).await)
+    Ok(rest.rendering.run(&set.namespace, bytes, response).await)
 }
 
-/// Compares two releases. The answer is the JSON Patch from the other release to this one.
+/// Compares two releases. The response is the JSON Patch from the other release to this one.
 #[utoipa::path(
     get,
     path = "/configs/{app}/{env}/releases/{version}/diff",

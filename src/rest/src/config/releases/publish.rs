@@ -8,11 +8,14 @@ use std::sync::Arc;
 use axum::http::header::{ETAG, IF_MATCH, IF_NONE_MATCH, LOCATION};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
+use configuration::diff::{JsonPatch, diff};
+use configuration::item::{check_memory, plain, size};
+use configuration::set::{ConfigSet, check_name};
 use model::{KeyRange, KeyValue, Revision};
 use recipes::Outcome;
 use recipes::config::{
-    Content, ITEMS_MAX, Item, OnFailure, Plan, Publish, PublishOutcome, REVERTED_MAX, Rollout,
-    Target, Write, number,
+    Content, ITEMS_MAX, Item, LIVE, OnFailure, Plan, Publish, PublishOutcome, REVERTED_MAX,
+    Rollout, Target, Write, number,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -22,16 +25,15 @@ use crate::config::clients;
 use crate::config::draft::{Draft, read_together, too_large};
 use crate::config::draft_items::draft_changed;
 use crate::config::edits::{ATTEMPTS_MAX, writes_of};
-use crate::config::item::{check_memory, plain, size};
-use crate::config::releases::diff::{JsonPatch, diff};
+use crate::config::flags::check::check_flags;
 use crate::config::releases::metadata::ReleaseMetadata;
 use crate::config::releases::read::{about, base_at, find_release, release_at};
 use crate::config::releases::rollout::PlanRequest;
-use crate::config::releases::{AboutRelease, ReleasedDocument};
+use crate::config::releases::{ReleaseSummary, ReleasedDocument};
 use crate::config::schema;
-use crate::config::set::{ConfigSet, LIVE, SetParams, SetPath, check_name};
+use crate::config::set::{SetParams, SetPath, set_url};
 use crate::locks::if_lock::IfLock;
-use crate::problem::{Facts, Kind, Problem};
+use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::body::{Json, LARGE_JSON_BYTES_MAX};
 use crate::request::caller::Caller;
 use crate::request::conditions::Tags;
@@ -155,9 +157,10 @@ impl ReleaseRequest {
                 "\"rollout\", \"publish_at\" and \"abort_rollout\" are for a label",
             ));
         }
-        self.label
-            .as_deref()
-            .map_or(Ok(()), |label| check_name("a label", label))
+        if let Some(label) = &self.label {
+            check_name("a label", label)?;
+        }
+        Ok(())
     }
 
     async fn target(
@@ -186,7 +189,7 @@ impl ReleaseRequest {
             }
             (Some(plan), _) => {
                 let plan = if plan.counts_clients() {
-                    clients::look_at_present(rest, caller, set, |clients| plan.plan(set, clients))
+                    clients::with_live_clients(rest, caller, set, |clients| plan.plan(set, clients))
                         .await??
                 } else {
                     plan.plan(set, &[])?
@@ -281,7 +284,7 @@ impl ReleaseRequest {
             && let Some(release) = find_release(rest, caller, set, rollout.version).await?
             && let Some(base) = find_release(rest, caller, set, base).await?
         {
-            content.take_back(&release, &base);
+            content.revert(&release, &base);
         }
         Ok(Composed {
             content,
@@ -314,7 +317,7 @@ impl ReleaseRequest {
         (status = 404, description = "`config-not-found`: the release in `rollback_to` does not exist"),
         (status = 409, description = "`rollout-active`, `draft-changed` or `config-too-large`"),
         (status = 412, description = "`version-conflict`"),
-        (status = 422, description = "`schema-violation`, with `errors`"),
+        (status = 422, description = "`schema-violation` or `invalid-flag`, with `errors`"),
     )
 )]
 pub(crate) async fn publish(
@@ -330,7 +333,7 @@ pub(crate) async fn publish(
     query.finish()?;
     request.check()?;
     let expect = expected_version(&headers)?;
-    if let Some((revision, version)) = answered_before(&rest, &caller, is_dry).await? {
+    if let Some((revision, version)) = stored_response(&rest, &caller, is_dry).await? {
         return released(&rest, &caller, &set, request.label, version, revision).await;
     }
     if request
@@ -345,14 +348,14 @@ pub(crate) async fn publish(
     for _ in 0..ATTEMPTS_MAX {
         let basis = request.basis(&rest, &caller, &set, &target).await?;
         let Composed { content, writes } = request.compose(&rest, &caller, &set, &basis).await?;
-        check(&rest, &set, &content).await?;
+        check(&rest, &caller, &set, &content).await?;
         let (base, base_content) = basis.base;
         let may_revert = request.rollback_to.is_some() || matches!(target, Target::Rollout { .. });
         if may_revert && base.is_some() && content.difference(&base_content).len() > REVERTED_MAX {
             return Err(too_many_changes());
         }
         if is_dry {
-            let answer = || {
+            let response = || {
                 let changes = diff(&base_content.items, &content.items);
                 let is_same =
                     base.is_some() && changes.is_empty() && base_content.schema == content.schema;
@@ -365,7 +368,7 @@ pub(crate) async fn publish(
                 reply(StatusCode::OK, rest.handle.revision(), [], &dry_run)
             };
             let bytes = size(&base_content.items) + size(&content.items);
-            return Ok(rest.rendering.run(&set.namespace, bytes, answer).await);
+            return Ok(rest.rendering.run(&set.namespace, bytes, response).await);
         }
         let written = rest.written_by(&caller);
         let about = ReleaseMetadata {
@@ -415,7 +418,7 @@ pub(crate) async fn publish(
 
 /// The version that an earlier request with the same idempotency key has made. The present draft
 /// does not matter then.
-async fn answered_before(
+async fn stored_response(
     rest: &Rest,
     caller: &Caller,
     is_dry: bool,
@@ -425,7 +428,7 @@ async fn answered_before(
     }
     let before = rest
         .handle
-        .answered_before(caller.identity())
+        .stored_response(caller.identity())
         .await
         .map_err(Problem::of_write)?;
     match before {
@@ -438,7 +441,7 @@ async fn answered_before(
     }
 }
 
-/// The answer for a release that was made at `revision`.
+/// The response for a release that was made at `revision`.
 async fn released(
     rest: &Rest,
     caller: &Caller,
@@ -450,11 +453,11 @@ async fn released(
     let release = release_at(rest, caller, set, version).await?;
     let about = about(rest, caller, set, version).await?;
     let base = base_at(rest, caller, set, about.base).await?;
-    let location = (LOCATION, format!("{}/releases/{version}", set.url()));
+    let location = (LOCATION, format!("{}/releases/{version}", set_url(set)));
     let etag = (ETAG, format!("\"{version}\""));
-    let answer = || {
+    let response = || {
         let document = ReleasedDocument {
-            about: AboutRelease::of(version, &about),
+            about: ReleaseSummary::of(version, &about),
             label,
             changes: diff(&base.items, &release.items),
             revision: revision.get(),
@@ -466,18 +469,24 @@ async fn released(
         .run(
             &set.namespace,
             size(&base.items) + size(&release.items),
-            answer,
+            response,
         )
         .await)
 }
 
-/// Checks the number and the size of the items, and the items against the schema. Secrets are
-/// checked in the clear.
-async fn check(rest: &Rest, set: &ConfigSet, content: &Content) -> Result<(), Problem> {
+/// Checks the number and the size of the items, the flags, and the items against the schema.
+/// Secrets are checked in the clear.
+async fn check(
+    rest: &Rest,
+    caller: &Caller,
+    set: &ConfigSet,
+    content: &Content,
+) -> Result<(), Problem> {
     if content.items.len() > ITEMS_MAX {
         return Err(too_large(set));
     }
     check_memory(&content.items)?;
+    check_flags(rest, caller, set, content.items.iter().collect()).await?;
     let Some(text) = content.schema.clone() else {
         return Ok(());
     };
@@ -533,13 +542,13 @@ fn refusal(outcome: &PublishOutcome, revision: Revision) -> Problem {
                 0 => "there is no release yet".to_owned(),
                 latest => format!("the newest release is {latest}"),
             };
-            let facts = Facts {
+            let extensions = ProblemExtensions {
                 current_version: Some(*latest),
-                ..Facts::default()
+                ..ProblemExtensions::default()
             };
             Problem::new(Kind::VersionConflict, detail)
                 .seen_at(revision)
-                .with(facts)
+                .with(extensions)
         }
         PublishOutcome::RolloutActive { version } => rollout_active(*version),
         PublishOutcome::Published { .. } | PublishOutcome::Outdated => {
@@ -550,13 +559,13 @@ fn refusal(outcome: &PublishOutcome, revision: Revision) -> Problem {
 
 /// The problem of an active rollout.
 pub(crate) fn rollout_active(version: u64) -> Problem {
-    let facts = Facts {
+    let extensions = ProblemExtensions {
         current_version: Some(version),
-        ..Facts::default()
+        ..ProblemExtensions::default()
     };
     Problem::new(
         Kind::RolloutActive,
         format!("release {version} is being rolled out, or is scheduled"),
     )
-    .with(facts)
+    .with(extensions)
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use configuration::item::{check_memory, size};
+use configuration::layers::{Selection, merge};
+use configuration::set::ConfigSet;
 use model::{Identity, KeyRange, RangeRequest, Revision};
 use recipes::config::{Content, Item, about_key, release_key};
 
-use crate::config::item::{check_memory, size};
-use crate::config::layers::Selection;
 use crate::config::releases::metadata::ReleaseMetadata;
-use crate::config::set::ConfigSet;
 use crate::config::shared::Shared;
 use crate::problem::{Kind, Problem};
 use crate::state::Rest;
@@ -36,9 +36,9 @@ async fn read_release(
     version: u64,
 ) -> Result<Option<(Revision, Arc<Content>)>, Problem> {
     let key = release_key(&set.prefix(), version);
-    let _turn = rest
+    let _permit = rest
         .rendering
-        .turn_to_read_release(caller, &set.namespace)
+        .permit_to_read_release(caller, &set.namespace)
         .await;
     // Reads the key without its value first, to see whether the cached release is still in the
     // store.
@@ -201,7 +201,7 @@ impl HeldRelease {
             release_key(&set.prefix(), version),
             made_at,
         );
-        let content = rest.releases.held.get_or_make(key, counted).await?;
+        let content = rest.releases.held.get_or_create(key, counted).await?;
         Ok(Some(Self { made_at, content }))
     }
 }
@@ -242,14 +242,12 @@ impl Effective {
             .sum()
     }
 
-    /// Refuses layers that together need too much memory in an answer.
+    /// Refuses layers that together need too much memory in a response.
     pub(crate) fn check_memory(&self) -> Result<(), Problem> {
-        check_memory(
-            self.releases
-                .iter()
-                .flatten()
-                .flat_map(|release| &release.content.items),
-        )
+        let releases = self.releases.iter().flatten();
+        Ok(check_memory(
+            releases.flat_map(|release| &release.content.items),
+        )?)
     }
 
     /// Whether a layer has a release.
@@ -259,59 +257,7 @@ impl Effective {
 
     /// All items, each with the layer that has it.
     pub(crate) fn items(&self) -> BTreeMap<&str, (usize, &Item)> {
-        let mut items = BTreeMap::new();
-        for (layer, release) in self.releases.iter().enumerate() {
-            let below = release.iter().flat_map(|release| &release.content.items);
-            items.extend(below.map(|(key, item)| (key.as_str(), (layer, item))));
-        }
-        items
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::item::Items;
-
-    fn release(items: &[(&str, &str)]) -> HeldRelease {
-        let item = |value: &str| Item {
-            value: value.to_owned().into(),
-            content_type: None,
-        };
-        let items: Items = items
-            .iter()
-            .map(|(key, value)| ((*key).to_owned(), item(value)))
-            .collect();
-        let counted = (
-            Arc::new(Content {
-                items,
-                schema: None,
-            }),
-            node::MemoryBudget::new(0).reservation(),
-        );
-        HeldRelease {
-            made_at: Revision::ZERO,
-            content: Shared::alone(counted),
-        }
-    }
-
-    #[test]
-    fn an_item_of_a_higher_layer_replaces_the_one_below() {
-        let releases = vec![
-            Some(release(&[("a", "base"), ("b", "base")])),
-            Some(release(&[("b", "env")])),
-            None,
-            Some(release(&[])),
-        ];
-        let effective = Effective {
-            versions: vec![Some(1), Some(2), None, Some(3)],
-            releases,
-        };
-        let items: Vec<_> = effective
-            .items()
-            .into_iter()
-            .map(|(key, (layer, item))| (key, layer, &*item.value))
-            .collect();
-        assert_eq!(items, [("a", 0, &b"base"[..]), ("b", 1, b"env")]);
+        let releases = self.releases.iter();
+        merge(releases.map(|release| release.as_ref().map(|release| &release.content.items)))
     }
 }

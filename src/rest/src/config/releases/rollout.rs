@@ -8,6 +8,8 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
+use configuration::rollout::{Client, Planner, check_labels};
+use configuration::set::{ConfigSet, parse_version};
 use model::{KeyRange, RangeRequest, Revision};
 use recipes::config::{
     ControlOutcome, ControlRollout, OnFailure, Plan, Rollout, RolloutAction, RolloutState, Scope,
@@ -17,12 +19,11 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::config::clients;
-use crate::config::layers::{Client, check_labels, position_of};
-use crate::config::set::{ConfigSet, SetParams, SetPath, parse_version};
+use crate::config::set::{SetParams, SetPath};
 use crate::locks::if_lock::IfLock;
-use crate::problem::{Facts, Kind, Problem};
+use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::Caller;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::query::Query;
 use crate::request::reply::reply;
@@ -71,7 +72,7 @@ pub(crate) struct StepRequest {
     pub(crate) min_acks: Option<u32>,
     /// Time for which `min_acks` must hold without a break: up to `720h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) bake: Option<Span>,
+    pub(crate) bake: Option<ApiDuration>,
     /// Maximum number of failures over all steps. One more stops the rollout. 0 is the default.
     #[serde(default)]
     pub(crate) max_failures: u32,
@@ -92,7 +93,7 @@ pub(crate) enum FailurePolicy {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "version": 42, "label": "live", "base": 41, "state": "running", "step": 1, "baking": true, "selected": 2, "applied": 2, "failed": 0,
-    "forgiven": 0,
+    "ignored_failures": 0,
     "steps": [{"selector": {"zone": "a"}, "min_acks": 2, "bake": "10m", "max_failures": 0},
         {"percent": 100, "min_acks": 10, "max_failures": 1}],
     "on_failure": "rollback"
@@ -117,7 +118,7 @@ pub(crate) struct RolloutDocument {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) baking: bool,
     /// Number of clients with open sessions to which the rollout gives the release now. Only while
-    /// it is active, and only in the answer of `GET`.
+    /// it is active, and only in the response of `GET`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) selected: Option<usize>,
     /// Number of clients that applied the release.
@@ -125,7 +126,7 @@ pub(crate) struct RolloutDocument {
     /// Number of clients that failed to apply the release, or refused it.
     pub(crate) failed: u32,
     /// Failures before the last `resume`. They no longer count.
-    pub(crate) forgiven: u32,
+    pub(crate) ignored_failures: u32,
     /// Its steps.
     pub(crate) steps: Vec<StepRequest>,
     /// Reaction to too many failures.
@@ -179,27 +180,13 @@ impl PlanRequest {
             FailurePolicy::Halt => OnFailure::Halt,
             FailurePolicy::Rollback => OnFailure::Rollback,
         };
-        // The clients that no step has selected yet, with their positions.
-        let mut others: Vec<(u64, &Client)> = clients
-            .iter()
-            .map(|client| (position_of(set, &client.name), client))
-            .collect();
-        let first = others.iter().map(|(position, _)| *position).min();
-        let least_percent = first.and_then(|first| u32::try_from(first / 100 + 1).ok());
+        let mut planner = Planner::new(set, clients);
         let mut steps = Vec::with_capacity(self.steps.len());
         for request in &self.steps {
             let mut step = request.step()?;
-            // In a small fleet, ten percent can be no client at all. The step then waits for ever.
-            if let (Scope::Percent(percent), Some(least), None) =
-                (&mut step.scope, least_percent, request.min_acks)
-            {
-                *percent = (*percent).max(least);
-            }
-            others.retain(|(position, client)| !client.is_within(&step.scope, *position));
-            if request.min_acks.is_none() {
-                let selected = clients.len() - others.len();
-                let enough = u32::try_from((selected * 9).div_ceil(10)).unwrap_or(u32::MAX);
-                step.min_acks = enough.max(1);
+            match request.min_acks {
+                Some(_) => planner.add(&step),
+                None => planner.fit_and_add(&mut step),
             }
             steps.push(step);
         }
@@ -283,7 +270,7 @@ impl From<&Rollout> for RolloutDocument {
             selected: None,
             applied: rollout.applied,
             failed: rollout.failed,
-            forgiven: rollout.forgiven,
+            ignored_failures: rollout.ignored_failures,
             steps: rollout.plan.steps.iter().map(StepRequest::of).collect(),
             on_failure,
             reverted: rollout.taken_back.reverted.clone(),
@@ -322,7 +309,7 @@ pub(crate) async fn show(
                 .filter(|client| client.is_selected(&set, steps))
                 .count()
         };
-        document.selected = Some(clients::look_at_present(&rest, &caller, &set, selected).await?);
+        document.selected = Some(clients::with_live_clients(&rest, &caller, &set, selected).await?);
     }
     Ok(reply(StatusCode::OK, revision, [], &document))
 }
@@ -451,12 +438,12 @@ async fn control(
         )),
         ControlOutcome::NoRollout => Err(no_rollout()),
         ControlOutcome::Another(rollout) => {
-            let facts = Facts {
+            let extensions = ProblemExtensions {
                 current_version: Some(rollout.version),
-                ..Facts::default()
+                ..ProblemExtensions::default()
             };
             let detail = format!("the newest rollout is of release {}", rollout.version);
-            Err(Problem::new(Kind::VersionConflict, detail).with(facts))
+            Err(Problem::new(Kind::VersionConflict, detail).with(extensions))
         }
         ControlOutcome::Ended(rollout) => {
             let detail = format!("the rollout of release {} has ended", rollout.version);

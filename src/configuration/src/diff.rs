@@ -1,18 +1,20 @@
 //! Differences between two sets of items, as a JSON Patch (RFC 6902) of the object of items.
 
+use recipes::config::Item;
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use crate::config::item::{Items, document};
+use crate::item::{Items, plain};
+use crate::secret::is_sealed;
 
 /// The operations that turn one object of items into another.
-pub(crate) type JsonPatch = Vec<PatchOperation>;
+pub type JsonPatch = Vec<PatchOperation>;
 
 /// An operation of a JSON Patch.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
 #[serde(tag = "op", rename_all = "lowercase")]
-pub(crate) enum PatchOperation {
+pub enum PatchOperation {
     /// Adds an item.
     Add {
         /// Its key, as a JSON Pointer.
@@ -41,8 +43,7 @@ pub(crate) enum PatchOperation {
 }
 
 /// The patch from `before` to `after`, in the order of the keys.
-pub(crate) fn diff(before: &Items, after: &Items) -> JsonPatch {
-    let shown = |item| document(item).value.unwrap_or_default();
+pub fn diff(before: &Items, after: &Items) -> JsonPatch {
     let gone = before.iter().filter(|(key, _)| !after.contains_key(*key));
     let mut patch: Vec<(&String, PatchOperation)> = gone
         .map(|(key, item)| {
@@ -75,8 +76,8 @@ pub(crate) fn diff(before: &Items, after: &Items) -> JsonPatch {
     patch.into_iter().map(|(_, operation)| operation).collect()
 }
 
-/// Number of operations in that patch.
-pub(crate) fn count(before: &Items, after: &Items) -> usize {
+/// The number of operations that [`diff`] would return. It parses no value.
+pub fn count(before: &Items, after: &Items) -> usize {
     let gone = before
         .keys()
         .filter(|key| !after.contains_key(*key))
@@ -87,13 +88,20 @@ pub(crate) fn count(before: &Items, after: &Items) -> usize {
         .count()
 }
 
+fn shown(item: &Item) -> Value {
+    if is_sealed(&item.value) {
+        Value::Null
+    } else {
+        plain(item)
+    }
+}
+
 fn pointer(key: &str) -> String {
     format!("/{}", key.replace('~', "~0").replace('/', "~1"))
 }
 
 #[cfg(test)]
 mod tests {
-    use recipes::config::Item;
     use serde_json::json;
 
     use super::*;

@@ -10,11 +10,10 @@
 //! The prefix marks a value as encrypted, so copies in releases, exports and backups remain
 //! secrets. The value is bound to its item: it cannot be decrypted under another name. Only members
 //! that were started with the key can encrypt and decrypt, and all members need the same key.
-//! Decrypted values go only into answers that ask for them.
+//! Decrypted values go only into responses that ask for them.
 
 use std::sync::Arc;
 
-use api::SecretKey;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -22,8 +21,8 @@ use recipes::config::Item;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
 
-use crate::config::set::ConfigSet;
-use crate::problem::{Kind, Problem};
+use crate::error::Error;
+use crate::set::ConfigSet;
 
 /// Prefix of a sealed value.
 const MARK: &[u8] = b"quorate-secret-1:";
@@ -34,14 +33,14 @@ const KEY_BYTES: usize = 32;
 /// Length of an authentication tag in bytes.
 const TAG_BYTES: usize = 16;
 
-/// Whether a value is sealed.
-pub(crate) fn is_sealed(value: &[u8]) -> bool {
+/// Whether a stored value is an encrypted secret, judged by its prefix.
+pub fn is_sealed(value: &[u8]) -> bool {
     value.starts_with(MARK)
 }
 
 /// Encrypts and decrypts items, if the member has a key. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Vault(Option<Arc<LessSafeKey>>);
+pub struct Vault(Option<Arc<LessSafeKey>>);
 
 impl std::fmt::Debug for Vault {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -51,12 +50,40 @@ impl std::fmt::Debug for Vault {
 
 impl Vault {
     /// A vault with the member's key, if it has one.
-    pub(crate) fn new(key: Option<&SecretKey>) -> Self {
-        Self(key.map(|key| Arc::new(cipher(key.bytes()))))
+    pub fn new(key: Option<&[u8; KEY_BYTES]>) -> Self {
+        Self(key.map(|key| Arc::new(cipher(key))))
+    }
+
+    /// Returns the item `key` of `set` as it must be stored: encrypted if `is_secret`. An item that
+    /// is encrypted already stays as it is.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::SecretUnreadable`] if the member has no key, or the value was encrypted with
+    /// another key or for another item. The operator must provide the key, or write the secret
+    /// again. [`Error::Internal`] if the system has no random numbers.
+    pub fn stored_form(
+        &self,
+        set: &ConfigSet,
+        key: &str,
+        item: Item,
+        is_secret: bool,
+    ) -> Result<Item, Error> {
+        if is_sealed(&item.value) {
+            // Accepts an encrypted value only if it was made for this item, as in an export. No
+            // member could read it otherwise.
+            self.open(set, key, &item)?;
+            return Ok(item);
+        }
+        if is_secret {
+            self.seal(set, key, item)
+        } else {
+            Ok(item)
+        }
     }
 
     /// Encrypts an item.
-    pub(crate) fn seal(&self, set: &ConfigSet, key: &str, item: Item) -> Result<Item, Problem> {
+    fn seal(&self, set: &ConfigSet, key: &str, item: Item) -> Result<Item, Error> {
         let key_of_file = self.key()?;
         let bound = bound_to(set, key);
         let data_key = random::<KEY_BYTES>()?;
@@ -69,8 +96,14 @@ impl Vault {
         })
     }
 
-    /// Decrypts an item. Other items remain as they are.
-    pub(crate) fn open(&self, set: &ConfigSet, key: &str, item: &Item) -> Result<Item, Problem> {
+    /// Decrypts the item `key` of `set`. An item that is not a secret stays as it is.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::SecretUnreadable`] if the member has no key, or the value was encrypted with
+    /// another key or for another item. The operator must provide the key, or write the secret
+    /// again.
+    pub fn open(&self, set: &ConfigSet, key: &str, item: &Item) -> Result<Item, Error> {
         let Some(encoded) = item.value.strip_prefix(MARK) else {
             return Ok(item.clone());
         };
@@ -86,7 +119,7 @@ impl Vault {
         };
         let value = opened().ok_or_else(|| {
             let detail = format!("{key} was sealed with another key, or for another item");
-            Problem::new(Kind::SecretUnreadable, detail)
+            Error::SecretUnreadable(detail)
         })?;
         Ok(Item {
             value: value.into(),
@@ -94,11 +127,10 @@ impl Vault {
         })
     }
 
-    fn key(&self) -> Result<&LessSafeKey, Problem> {
+    fn key(&self) -> Result<&LessSafeKey, Error> {
         self.0.as_deref().ok_or_else(|| {
-            Problem::new(
-                Kind::SecretUnreadable,
-                "the member was started without --config-secret-key-file",
+            Error::SecretUnreadable(
+                "the member was started without --config-secret-key-file".to_owned(),
             )
         })
     }
@@ -115,18 +147,18 @@ fn cipher(key: &[u8; KEY_BYTES]) -> LessSafeKey {
     )
 }
 
-fn random<const N: usize>() -> Result<[u8; N], Problem> {
+fn random<const N: usize>() -> Result<[u8; N], Error> {
     let mut bytes = [0; N];
-    let failure = |_| Problem::new(Kind::Internal, "the system has no random numbers");
+    let failure = |_| Error::Internal("the system has no random numbers".to_owned());
     SystemRandom::new().fill(&mut bytes).map_err(failure)?;
     Ok(bytes)
 }
 
 /// Nonce, ciphertext and tag.
-fn encrypt(key: &LessSafeKey, bound: &[u8], text: &[u8]) -> Result<Vec<u8>, Problem> {
+fn encrypt(key: &LessSafeKey, bound: &[u8], text: &[u8]) -> Result<Vec<u8>, Error> {
     let nonce = random::<NONCE_LEN>()?;
     let mut sealed = text.to_vec();
-    let failure = |_| Problem::new(Kind::ValueTooLarge, "the value is too large to be sealed");
+    let failure = |_| Error::ValueTooLarge("the value is too large to be sealed".to_owned());
     key.seal_in_place_append_tag(
         Nonce::assume_unique_for_key(nonce),
         Aad::from(bound),
@@ -152,7 +184,7 @@ mod tests {
     use recipes::names::Namespace;
 
     fn vault(byte: u8) -> Vault {
-        Vault::new(Some(&SecretKey::new([byte; 32])))
+        Vault::new(Some(&[byte; 32]))
     }
 
     fn set(env: &str) -> ConfigSet {
@@ -187,37 +219,35 @@ mod tests {
             item,
             "an item that is not a secret remains as it is"
         );
-        let kind =
-            |vault: Vault, set: ConfigSet, key| vault.open(&set, key, &sealed).unwrap_err().kind();
-        assert_eq!(
-            kind(vault(2), set("prod"), "db.password"),
-            Kind::SecretUnreadable
-        );
-        assert_eq!(
-            kind(vault(1), set("test"), "db.password"),
-            Kind::SecretUnreadable
-        );
-        assert_eq!(kind(vault(1), set("prod"), "other"), Kind::SecretUnreadable);
-        assert_eq!(
-            kind(Vault::new(None), set("prod"), "db.password"),
-            Kind::SecretUnreadable
-        );
-        let mut bent = sealed.value.to_vec();
-        *bent.last_mut().unwrap() = b'A';
-        for value in [bent, sealed.value[..40].to_vec(), MARK.to_vec()] {
-            let bent = Item {
+        for (vault, env, key) in [
+            (vault(2), "prod", "db.password"),
+            (vault(1), "test", "db.password"),
+            (vault(1), "prod", "other"),
+            (Vault::new(None), "prod", "db.password"),
+        ] {
+            let opened = vault.open(&set(env), key, &sealed);
+            assert!(
+                matches!(opened, Err(Error::SecretUnreadable(_))),
+                "{env} {key}"
+            );
+        }
+        let mut tampered = sealed.value.to_vec();
+        *tampered.last_mut().unwrap() = b'A';
+        for value in [tampered, sealed.value[..40].to_vec(), MARK.to_vec()] {
+            let tampered = Item {
                 value: value.into(),
                 content_type: None,
             };
-            assert!(vault(1).open(&set("prod"), "db.password", &bent).is_err());
+            assert!(
+                vault(1)
+                    .open(&set("prod"), "db.password", &tampered)
+                    .is_err()
+            );
         }
     }
 
     #[test]
-    fn nothing_shows_a_key() {
-        assert_eq!(
-            format!("{:?} {:?}", vault(7), SecretKey::new([7; 32])),
-            "Vault(true) SecretKey(..)"
-        );
+    fn debug_output_hides_the_key() {
+        assert_eq!(format!("{:?}", vault(7)), "Vault(true)");
     }
 }

@@ -1,19 +1,43 @@
 //! Selection of releases for a client.
 
-use recipes::config::{OnFailure, Plan, RolloutState, Step, TakenBack};
+use model::KeyValue;
+use recipes::config::{OnFailure, Plan, RolloutState, Scope, Step, TakenBack};
 use recipes::names::Namespace;
 
 use super::*;
+use crate::item::of_plain;
 
 fn set(env: &str) -> ConfigSet {
     ConfigSet::parse(Namespace::default(), "shop", env).unwrap()
 }
 
-fn selection(query: &str) -> Result<Selection, Problem> {
-    let mut query = Query::parse(query).unwrap();
-    let selection = Selection::of(set("prod"), &mut query)?;
-    query.finish()?;
-    Ok(selection)
+fn unnamed() -> Selection {
+    Selection::new(&set("prod"), SelectionOptions::default()).unwrap()
+}
+
+fn in_zone(zone: &str) -> Selection {
+    let client = Client {
+        name: "web-1".to_owned(),
+        labels: BTreeMap::from([("zone".to_owned(), zone.to_owned())]),
+    };
+    Selection {
+        client: Some(client),
+        ..unnamed()
+    }
+}
+
+fn following(label: &str) -> Selection {
+    Selection {
+        label: label.to_owned(),
+        ..in_zone("a")
+    }
+}
+
+fn pinned(version: u64) -> Selection {
+    Selection {
+        version: Some(version),
+        ..in_zone("a")
+    }
 }
 
 fn event(env: &str, part: &str, value: Option<String>) -> Event {
@@ -34,9 +58,8 @@ fn event(env: &str, part: &str, value: Option<String>) -> Event {
     }
 }
 
-/// The versions of the layers of `query` after these events.
-fn versions(query: &str, events: &[Event]) -> Vec<Option<u64>> {
-    let selection = selection(query).unwrap();
+/// The versions of the layers after these events.
+fn versions(selection: Selection, events: &[Event]) -> Vec<Option<u64>> {
     let mut pointers = Pointers::default();
     events
         .iter()
@@ -73,7 +96,7 @@ fn rollout(env: &str, state: RolloutState, steps: Vec<Scope>) -> Event {
         is_ready: false,
         applied: 0,
         failed: 0,
-        forgiven: 0,
+        ignored_failures: 0,
         plan,
         taken_back: TakenBack::default(),
         forgotten: String::new(),
@@ -86,57 +109,26 @@ fn rollout(env: &str, state: RolloutState, steps: Vec<Scope>) -> Event {
 }
 
 #[test]
-fn layers_are_those_asked_for() {
-    let envs = |query: &str| {
-        selection(query).map(|selection| {
-            selection
-                .layers
-                .iter()
-                .map(|set| set.env.clone())
-                .collect::<Vec<_>>()
-                .join(" ")
-        })
-    };
-    assert_eq!(envs("").unwrap(), "base prod");
-    assert_eq!(envs("cluster=eu").unwrap(), "base prod prod.eu");
-    assert_eq!(envs("layers=common,prod").unwrap(), "common prod");
-    for query in [
-        "layers=base",
-        "layers=prod,prod",
-        "layers=",
-        "layers=prod&cluster=eu",
-        "cluster=a/b",
-        "layers=prod,1,2,3,4,5,6,7,8",
-        "label=a&version=1",
-        "client_labels=a:b",
-        "client=a&client_labels=ab",
-        "label=a/b",
-    ] {
-        assert!(envs(query).is_err(), "{query}");
-    }
-}
-
-#[test]
 fn each_layer_has_the_release_of_its_label() {
     let events = [
         label("base", "live", 1),
         label("prod", "live", 2),
         label("prod", "next", 3),
     ];
-    assert_eq!(versions("", &events), [Some(1), Some(2)]);
+    assert_eq!(versions(unnamed(), &events), [Some(1), Some(2)]);
     assert_eq!(
-        versions("label=next", &events),
+        versions(following("next"), &events),
         [Some(1), Some(3)],
         "the base has no such label"
     );
     assert_eq!(
-        versions("label=other", &events),
+        versions(following("other"), &events),
         [Some(1), None],
         "the set itself must have it"
     );
-    assert_eq!(versions("version=7", &events), [Some(1), Some(7)]);
+    assert_eq!(versions(pinned(7), &events), [Some(1), Some(7)]);
     let gone = [&events[..], &[event("prod", "labels/live", None)]].concat();
-    assert_eq!(versions("", &gone), [Some(1), None]);
+    assert_eq!(versions(unnamed(), &gone), [Some(1), None]);
 }
 
 #[test]
@@ -149,29 +141,25 @@ fn a_rollout_reaches_the_clients_of_its_steps() {
         ]
     };
     let running = at(RolloutState::Running, &[zone("a"), zone("b")]);
-    let in_zone = |zone: &str| format!("client=web-1&client_labels=zone:{zone}");
-    assert_eq!(versions(&in_zone("a"), &running), [None, Some(9)]);
-    assert_eq!(versions(&in_zone("b"), &running), [None, Some(9)]);
-    assert_eq!(versions(&in_zone("c"), &running), [None, Some(2)]);
+    assert_eq!(versions(in_zone("a"), &running), [None, Some(9)]);
+    assert_eq!(versions(in_zone("b"), &running), [None, Some(9)]);
+    assert_eq!(versions(in_zone("c"), &running), [None, Some(2)]);
     assert_eq!(
-        versions("", &running),
+        versions(unnamed(), &running),
         [None, Some(2)],
         "an unnamed client gets the label's release"
     );
+    assert_eq!(versions(pinned(1), &running), [None, Some(1)]);
     assert_eq!(
-        versions("client=web-1&client_labels=zone:a&version=1", &running),
-        [None, Some(1)]
-    );
-    assert_eq!(
-        versions(&in_zone("a"), &at(RolloutState::Halted, &[zone("a")])),
+        versions(in_zone("a"), &at(RolloutState::Halted, &[zone("a")])),
         [None, Some(9)]
     );
     assert_eq!(
-        versions(&in_zone("a"), &at(RolloutState::RolledBack, &[zone("a")])),
+        versions(in_zone("a"), &at(RolloutState::RolledBack, &[zone("a")])),
         [None, Some(2)]
     );
     assert_eq!(
-        versions(&in_zone("a"), &at(RolloutState::Aborted, &[zone("a")])),
+        versions(in_zone("a"), &at(RolloutState::Aborted, &[zone("a")])),
         [None, Some(2)]
     );
 }
@@ -183,7 +171,7 @@ fn a_rollout_is_followed_up_to_the_limit_of_its_selectors() {
     let steps = [vec![selector.clone(); 63], vec![Scope::Percent(100)]].concat();
     let largest = rollout("prod", RolloutState::Running, steps);
     assert_eq!(
-        versions("client=web-1", std::slice::from_ref(&largest)),
+        versions(in_zone("a"), std::slice::from_ref(&largest)),
         [None, Some(9)]
     );
     let too_large = rollout("prod", RolloutState::Running, vec![selector; 64]);
@@ -194,14 +182,14 @@ fn a_rollout_is_followed_up_to_the_limit_of_its_selectors() {
         " ".repeat(ACTIVE_ROLLOUT_BYTES_MAX)
     );
     assert_eq!(
-        versions("client=web-1", &[event("prod", "rollout", Some(padded))]),
+        versions(in_zone("a"), &[event("prod", "rollout", Some(padded))]),
         [None, None]
     );
 }
 
 #[test]
 fn pointers_keep_only_the_version_of_a_rollout() {
-    let selection = selection("client=web-1").unwrap();
+    let selection = in_zone("a");
     let after = |steps: usize| {
         let mut pointers = Pointers::default();
         pointers.follow(
@@ -223,33 +211,19 @@ fn a_layer_without_the_label_follows_the_rollout_to_live() {
         label("base", "live", 1),
         rollout("base", RolloutState::Running, vec![Scope::Percent(100)]),
     ];
-    assert_eq!(
-        versions("client=web-1&label=next", &events),
-        [Some(9), None]
-    );
+    assert_eq!(versions(following("next"), &events), [Some(9), None]);
     let labelled = [&events[..], &[label("base", "next", 3)]].concat();
-    assert_eq!(
-        versions("client=web-1&label=next", &labelled),
-        [Some(3), None]
-    );
+    assert_eq!(versions(following("next"), &labelled), [Some(3), None]);
 }
 
 #[test]
-fn a_percentage_is_that_and_holds_on_to_its_clients() {
-    let set = set("prod");
-    let among = |percent: u64| -> Vec<usize> {
-        (0..10_000)
-            .filter(|client| position_of(&set, &format!("web-{client}")) < percent * 100)
-            .collect()
-    };
-    let few = among(5);
-    let many = among(50);
-    assert!(
-        (400..600).contains(&few.len()) && (4700..5300).contains(&many.len()),
-        "{} {}",
-        few.len(),
-        many.len()
+fn an_item_of_a_higher_layer_replaces_the_one_below() {
+    let low = of_plain(&"low".into());
+    let high = of_plain(&"high".into());
+    let base = Items::from([("a".to_owned(), low.clone()), ("b".to_owned(), low.clone())]);
+    let env = Items::from([("b".to_owned(), high.clone())]);
+    assert_eq!(
+        merge([Some(&base), None, Some(&env), Some(&Items::new())]),
+        BTreeMap::from([("a", (0, &low)), ("b", (2, &high))])
     );
-    assert!(few.iter().all(|client| many.contains(client)));
-    assert_eq!(among(100).len(), 10_000);
 }

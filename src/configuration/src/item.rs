@@ -1,0 +1,227 @@
+//! The values of items: their form in plain JSON, their media types, and their size.
+//!
+//! In plain JSON, an item with a JSON media type is that value. Other text is a string, and other
+//! bytes are a string in base64. The draft keeps the original bytes, for etcd's clients to read.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use recipes::config::Item;
+use recipes::json_memory;
+use serde_json::Value;
+
+use crate::error::Error;
+use crate::secret::is_sealed;
+
+/// Memory in bytes that the items of one configuration may need when their JSON is parsed.
+const PARSED_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Longest media type in bytes.
+const CONTENT_TYPE_BYTES_MAX: usize = 128;
+
+/// Media type of an item that was sent as a string.
+const TEXT: &str = "text/plain; charset=utf-8";
+
+/// Media type of an item that was sent as any other JSON value.
+const JSON: &str = "application/json";
+
+/// Memory of an item in a response in bytes, without its texts.
+const ITEM_BYTES: usize = 128;
+
+/// Assumed memory for each byte of a secret in JSON. The estimate cannot look into an encrypted
+/// value.
+const SECRET_JSON_FACTOR: usize = 32;
+
+/// Items by their keys.
+pub type Items = BTreeMap<String, Item>;
+
+/// The value of an item, interpreted by its media type.
+#[derive(Debug, PartialEq, Eq)]
+pub enum ItemValue<'a> {
+    /// Valid JSON with a JSON media type.
+    Json(Value),
+    /// Any other UTF-8.
+    Text(&'a str),
+    /// Any other bytes.
+    Binary(&'a [u8]),
+}
+
+impl<'a> ItemValue<'a> {
+    /// Interprets an item. The caller decrypts a secret first.
+    pub fn of(item: &'a Item) -> Self {
+        if is_json(item)
+            && let Ok(value) = serde_json::from_slice(&item.value)
+        {
+            return Self::Json(value);
+        }
+        str::from_utf8(&item.value).map_or(Self::Binary(&item.value), Self::Text)
+    }
+
+    /// Converts the value to plain JSON.
+    pub fn into_plain(self) -> Value {
+        match self {
+            Self::Json(value) => value,
+            Self::Text(text) => text.into(),
+            Self::Binary(bytes) => STANDARD.encode(bytes).into(),
+        }
+    }
+}
+
+/// The value in plain JSON. A text remains a string, even if it is valid JSON.
+pub fn plain(item: &Item) -> Value {
+    ItemValue::of(item).into_plain()
+}
+
+/// Whether plain JSON expresses an item completely. `null` does not, because it means that there is
+/// no item.
+pub(crate) fn is_plain(item: &Item) -> bool {
+    let is_complete = match ItemValue::of(item) {
+        ItemValue::Json(value) => essence(item) == JSON && !value.is_null(),
+        ItemValue::Text(_) => matches!(essence(item).as_str(), "text/plain" | ""),
+        ItemValue::Binary(_) => false,
+    };
+    is_complete && !is_sealed(&item.value)
+}
+
+/// The item for a value in plain JSON: `text/plain` for a string, else `application/json`.
+pub fn of_plain(value: &Value) -> Item {
+    let (value, content_type) = match value {
+        Value::String(text) => (text.clone(), TEXT),
+        value => (value.to_string(), JSON),
+    };
+    Item {
+        value: value.into(),
+        content_type: Some(content_type.to_owned()),
+    }
+}
+
+/// Whether the media type is `application/json`, or ends with `+json`.
+pub fn is_json(item: &Item) -> bool {
+    let essence = essence(item);
+    essence == JSON || essence.ends_with("+json")
+}
+
+/// Checks a media type: `type/subtype`, in at most 128 printable ASCII characters.
+///
+/// # Errors
+///
+/// [`Error::Invalid`] states the broken rule. The client must correct the media type.
+pub fn check_content_type(text: &str) -> Result<(), Error> {
+    let is_header = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
+    if (1..=CONTENT_TYPE_BYTES_MAX).contains(&text.len()) && text.contains('/') && is_header {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "a media type is type/subtype, of at most {CONTENT_TYPE_BYTES_MAX} bytes of ASCII"
+    )))
+}
+
+/// Size of the items in bytes, with their keys.
+pub fn size(items: &Items) -> usize {
+    items
+        .iter()
+        .map(|(key, item)| key.len() + item.value.len())
+        .sum()
+}
+
+/// Estimates the memory that the items need when their JSON is parsed. Call it before parsing.
+///
+/// # Errors
+///
+/// [`Error::ConfigTooLarge`] above 64 MiB. The client must store large JSON as text.
+pub fn check_memory<'i>(
+    items: impl IntoIterator<Item = (&'i String, &'i Item)>,
+) -> Result<(), Error> {
+    if items
+        .into_iter()
+        .map(|(key, item)| memory(key, item))
+        .sum::<usize>()
+        <= PARSED_BYTES_MAX
+    {
+        return Ok(());
+    }
+    let mib = PARSED_BYTES_MAX / 1024 / 1024;
+    let detail = format!(
+        "the items need more than {mib} MiB when their JSON is parsed; store large JSON as text"
+    );
+    Err(Error::ConfigTooLarge(detail))
+}
+
+/// Estimates the memory in bytes that an item needs in a response.
+pub(crate) fn memory(key: &str, item: &Item) -> usize {
+    let value = match (is_json(item), is_sealed(&item.value)) {
+        (true, false) => json_memory(&item.value),
+        (true, true) => item.value.len() * SECRET_JSON_FACTOR,
+        (false, _) => item.value.len(),
+    };
+    ITEM_BYTES + key.len() + item.content_type.as_ref().map_or(0, String::len) + value
+}
+
+/// The media type without its parameters, in lower case.
+fn essence(item: &Item) -> String {
+    let content_type = item.content_type.as_deref().unwrap_or_default();
+    content_type
+        .split(';')
+        .next()
+        .unwrap_or_default()
+        .trim()
+        .to_ascii_lowercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn item(value: &'static [u8], content_type: &str) -> Item {
+        Item {
+            value: value.into(),
+            content_type: Some(content_type.to_owned()).filter(|text| !text.is_empty()),
+        }
+    }
+
+    #[test]
+    fn plain_json_survives_a_round_trip() {
+        for (value, bytes, content_type) in [
+            (json!("50"), "50", TEXT),
+            (json!(50), "50", JSON),
+            (json!({"a": [1]}), r#"{"a":[1]}"#, JSON),
+            (json!(""), "", TEXT),
+        ] {
+            let item = of_plain(&value);
+            assert_eq!(
+                (&*item.value, item.content_type.as_deref()),
+                (bytes.as_bytes(), Some(content_type))
+            );
+            assert!(is_plain(&item) && plain(&item) == value, "{value}");
+        }
+    }
+
+    #[test]
+    fn the_media_type_decides_about_the_value() {
+        for (value, content_type, expected, is_all) in [
+            (&b"50"[..], "text/plain", json!("50"), true),
+            (b"50", "", json!("50"), true),
+            (b"50", "application/json; charset=utf-8", json!(50), true),
+            (b"50", "application/vnd.a+json", json!(50), false),
+            (b"50", "text/x-b", json!("50"), false),
+            (b"null", JSON, json!(null), false),
+            (b"{", JSON, json!("{"), false),
+            (b"\xff", "", json!("/w=="), false),
+        ] {
+            let item = item(value, content_type);
+            assert_eq!(
+                (plain(&item), is_plain(&item)),
+                (expected, is_all),
+                "{value:?} {content_type}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_secret_is_not_plain() {
+        assert!(!is_plain(&item(b"quorate-secret-1:x", TEXT)));
+    }
+}

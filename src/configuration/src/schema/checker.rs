@@ -1,0 +1,134 @@
+//! The member's side of a check. It starts the checker, and returns only after the checker's exit.
+
+use std::io::{self, BufReader, ErrorKind};
+use std::net::Shutdown;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde_json::{Map, Value};
+
+use super::protocol::{self, Limits, Request, Response, SUPERVISOR_ARGUMENT};
+use crate::error::Error;
+
+/// Largest schema in bytes.
+pub const SCHEMA_BYTES_MAX: usize = 256 * 1024;
+
+/// Runs checks, each in new processes.
+#[derive(Clone, Debug)]
+pub struct Checker {
+    /// A program whose `main` begins with [`run_if_checker`](super::run_if_checker).
+    pub program: PathBuf,
+    /// The resources of one check.
+    pub limits: Limits,
+    /// Longest wait for the program to read, to respond, or to exit. Above zero.
+    pub timeout: Duration,
+}
+
+impl Checker {
+    /// Checks that the JSON text `schema` is a valid schema, and that the object `items`, if there
+    /// is one, satisfies it. Blocks the thread.
+    ///
+    /// # Errors
+    ///
+    /// - [`Error::ValueTooLarge`], [`Error::Syntax`]: the text exceeds [`SCHEMA_BYTES_MAX`], or is
+    ///   not JSON. The client must correct it.
+    /// - [`Error::Schema`]: the schema is invalid or exceeds the limits, or the items violate it.
+    ///   The client must change one of them.
+    /// - [`Error::CheckerTimeout`], [`Error::Checker`]: the result is unknown. The caller must not
+    ///   accept the schema or the items.
+    pub fn check(&self, schema: &[u8], items: Option<Map<String, Value>>) -> Result<(), Error> {
+        if schema.len() > SCHEMA_BYTES_MAX {
+            let detail = format!("a schema may have at most {SCHEMA_BYTES_MAX} bytes");
+            return Err(Error::ValueTooLarge(detail));
+        }
+        let to_text = |(key, value): (String, Value)| (key, value.to_string());
+        let request = Request {
+            limits: self.limits,
+            schema: parse(schema)?.to_string(),
+            items: items.map(|items| items.into_iter().map(to_text).collect()),
+        };
+        let response = self.run(&request).map_err(|error| match error.kind() {
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => Error::CheckerTimeout,
+            _ => Error::Checker(error),
+        })?;
+        Ok(response?)
+    }
+
+    fn run(&self, request: &Request) -> io::Result<Response> {
+        // Unlike a pipe, a socket has timeouts.
+        let (socket, child_socket) = UnixStream::pair()?;
+        socket.set_read_timeout(Some(self.timeout))?;
+        socket.set_write_timeout(Some(self.timeout))?;
+        let supervisor = Command::new(&self.program)
+            .arg(SUPERVISOR_ARGUMENT)
+            .stdin(OwnedFd::from(child_socket.try_clone()?))
+            .stdout(OwnedFd::from(child_socket))
+            // The message of a panic could bring a secret into the member's log.
+            .stderr(Stdio::null())
+            .process_group(0)
+            .spawn()?;
+        let response = protocol::send(&socket, request)
+            .and_then(|()| protocol::receive(BufReader::new(&socket)));
+        let status = stop(supervisor, socket)?;
+        response.map_err(|error| io::Error::new(error.kind(), format!("{error} ({status})")))
+    }
+}
+
+/// Tells the worker to exit, and kills the processes only if they remain. A killed supervisor
+/// cannot reap its worker, and a container may have no other process that does.
+fn stop(mut supervisor: Child, mut socket: UnixStream) -> io::Result<ExitStatus> {
+    // Both the shutdown and the signal may fail if the processes have exited already.
+    let _ = socket.shutdown(Shutdown::Write);
+    if io::copy(&mut socket, &mut io::sink()).is_err() {
+        let _ = kill_process_group(Pid::from_child(&supervisor), Signal::KILL);
+    }
+    supervisor.wait()
+}
+
+/// Parses the text of a schema, without checking it.
+pub(crate) fn parse(text: &[u8]) -> Result<Value, Error> {
+    serde_json::from_slice(text).map_err(|error| Error::Syntax {
+        detail: format!("the schema is not JSON: {error}"),
+        line: Some(error.line()),
+        column: Some(error.column()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(program: &str, schema: &[u8]) -> Error {
+        let checker = Checker {
+            program: program.into(),
+            limits: Limits::default(),
+            timeout: Duration::from_secs(60),
+        };
+        checker.check(schema, None).unwrap_err()
+    }
+
+    #[test]
+    fn a_large_or_malformed_text_starts_no_process() {
+        let large = vec![b' '; SCHEMA_BYTES_MAX + 1];
+        assert!(matches!(check("/missing", &large), Error::ValueTooLarge(_)));
+        assert!(matches!(
+            check("/missing", b"{\n"),
+            Error::Syntax { line: Some(2), .. }
+        ));
+    }
+
+    #[test]
+    fn a_program_without_a_response_accepts_nothing() {
+        for program in ["/missing", "true", "false"] {
+            assert!(
+                matches!(check(program, b"{}"), Error::Checker(_)),
+                "{program}"
+            );
+        }
+    }
+}

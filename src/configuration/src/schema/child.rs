@@ -1,0 +1,123 @@
+//! The two processes of a check: the supervisor and the worker.
+
+use std::ffi::OsStr;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Command, ExitCode};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+use std::{env, io, thread};
+
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
+use rustix::process::{Resource, Rlimit, Signal, setrlimit};
+use serde_json::{Map, Value};
+
+use super::protocol::{self, Limits, Request, Response, SUPERVISOR_ARGUMENT, WORKER_ARGUMENT};
+use super::validation;
+use crate::error::SchemaError;
+
+/// Interval at which the worker compares its usage with the limits.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Stack of the validating thread. The library recurses for each subschema and each reference.
+const STACK_BYTES: usize = 16 * 1024 * 1024;
+
+/// The value of `ru_maxrss` for one MiB. macOS counts bytes, and other systems count KiB.
+const RSS_PER_MIB: i64 = if cfg!(target_vendor = "apple") {
+    1024 * 1024
+} else {
+    1024
+};
+
+/// Runs a check if a [`Checker`](super::Checker) has started this process. Returns `None` in any
+/// other process.
+///
+/// `main` must call this first, and return the exit code at once: only the exit stops a check that
+/// has exceeded a limit.
+pub fn run_if_checker() -> Option<ExitCode> {
+    let mut arguments = env::args_os();
+    let program = arguments.next()?;
+    let result = match arguments.next()?.to_str()? {
+        SUPERVISOR_ARGUMENT => supervise(&program),
+        WORKER_ARGUMENT => work(),
+        _ => return None,
+    };
+    Some(result.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
+}
+
+fn supervise(program: &OsStr) -> io::Result<()> {
+    // A core dump of the worker would contain secrets. A sandbox may forbid this call.
+    let no_core_dump = Rlimit {
+        current: Some(0),
+        maximum: Some(0),
+    };
+    let _ = setrlimit(Resource::Core, no_core_dump);
+
+    let status = Command::new(program).arg(WORKER_ARGUMENT).status()?;
+    match status.signal().and_then(Signal::from_named_raw) {
+        Some(Signal::ABORT | Signal::SEGV | Signal::BUS) => {
+            let reason =
+                "the check ran out of stack or memory; nest fewer subschemas and references";
+            protocol::send(
+                io::stdout(),
+                &Response::Err(SchemaError::over_limit(reason)),
+            )
+        }
+        _ if status.success() => Ok(()),
+        _ => Err(io::Error::other("the worker failed")),
+    }
+}
+
+fn work() -> io::Result<()> {
+    let request: Request = protocol::receive(io::stdin().lock())?;
+    let limits = request.limits;
+    // The input ends when the member stops waiting, even if the member is killed.
+    let input = thread::Builder::new().spawn(|| io::copy(&mut io::stdin(), &mut io::sink()))?;
+    let (sender, receiver) = mpsc::sync_channel(1);
+    thread::Builder::new()
+        .stack_size(STACK_BYTES)
+        .spawn(move || sender.send(execute(request)))?;
+
+    while !input.is_finished() {
+        match receiver.recv_timeout(POLL_INTERVAL) {
+            Ok(response) => return protocol::send(io::stdout(), &response?),
+            Err(RecvTimeoutError::Disconnected) => {
+                return Err(io::Error::other("the check panicked"));
+            }
+            Err(RecvTimeoutError::Timeout) => {}
+        }
+        if let Some(limit) = exceeded(limits)? {
+            let reason = format!("a check may take at most {limit}; simplify the schema");
+            return protocol::send(
+                io::stdout(),
+                &Response::Err(SchemaError::over_limit(reason)),
+            );
+        }
+    }
+    Ok(())
+}
+
+fn execute(request: Request) -> serde_json::Result<Response> {
+    let schema = serde_json::from_str(&request.schema)?;
+    let Some(items) = request.items else {
+        return Ok(validation::check(&schema));
+    };
+    let mut object = Map::new();
+    for (key, text) in items {
+        object.insert(key, serde_json::from_str(&text)?);
+    }
+    Ok(validation::validate(&schema, &Value::Object(object)))
+}
+
+/// Describes the limit that this process has exceeded, if any.
+fn exceeded(limits: Limits) -> io::Result<Option<String>> {
+    let usage = getrusage(UsageWho::RUSAGE_SELF)?;
+    if usage.max_rss() > i64::from(limits.memory_mib) * RSS_PER_MIB {
+        return Ok(Some(format!("{} MiB of memory", limits.memory_mib)));
+    }
+    let cpu_ms = (usage.user_time() + usage.system_time()).num_milliseconds();
+    if Duration::from_millis(cpu_ms.unsigned_abs()) > limits.cpu_time {
+        return Ok(Some(format!("{:?} of CPU time", limits.cpu_time)));
+    }
+    Ok(None)
+}

@@ -1,0 +1,194 @@
+//! The calls of the library `jsonschema`. Their time and memory have no bound, so only the worker
+//! process makes them.
+
+use jsonschema::error::ValidationErrorKind;
+use jsonschema::{Draft, PatternOptions, ValidationError, Validator};
+use serde_json::Value;
+
+use crate::error::{SchemaError, Violation};
+
+/// Maximum number of violations in an error.
+const VIOLATIONS_MAX: usize = 50;
+
+/// Longest description of a violation in characters. It may contain a list from the schema.
+const DETAIL_CHARS_MAX: usize = 500;
+
+/// Checks that `schema` is valid.
+pub(super) fn check(schema: &Value) -> Result<(), SchemaError> {
+    compile(schema).map(drop)
+}
+
+/// Checks that `schema` is valid, and that `instance` satisfies it.
+pub(super) fn validate(schema: &Value, instance: &Value) -> Result<(), SchemaError> {
+    let validator = compile(schema)?;
+    // This needs far less memory than the list of violations.
+    if validator.is_valid(instance) {
+        return Ok(());
+    }
+    let errors = validator.iter_errors(instance).take(VIOLATIONS_MAX);
+    Err(SchemaError {
+        reason: "the items do not satisfy the schema of their set".to_owned(),
+        violations: errors.map(|error| violation(&error)).collect(),
+    })
+}
+
+fn compile(schema: &Value) -> Result<Validator, SchemaError> {
+    jsonschema::options()
+        .with_draft(Draft::Draft202012)
+        // A client must not make the member read a file or a URL.
+        .offline()
+        // This engine matches in linear time.
+        .with_pattern_options(PatternOptions::regex())
+        .build(schema)
+        .map_err(|error| SchemaError {
+            reason: "this is no schema of JSON Schema 2020-12".to_owned(),
+            violations: vec![violation(&error)],
+        })
+}
+
+fn violation(error: &ValidationError<'_>) -> Violation {
+    let detail = match error.kind() {
+        // The library's message would begin with the whole subschema.
+        ValidationErrorKind::Not { .. } => "value satisfies the schema in 'not'".to_owned(),
+        _ => error.masked().to_string(),
+    };
+    Violation {
+        pointer: error.instance_path().to_string(),
+        detail: detail.chars().take(DETAIL_CHARS_MAX).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn violations(schema: Value, instance: Value) -> Vec<String> {
+        let refusal = validate(&schema, &instance).unwrap_err();
+        refusal
+            .violations
+            .into_iter()
+            .map(|violation| violation.pointer)
+            .collect()
+    }
+
+    #[test]
+    fn violations_have_pointers_but_no_values() {
+        let schema = json!({
+            "properties": {"a": {"maximum": 5}, "b/c": {"type": "string"}},
+            "required": ["d"],
+        });
+        let instance = json!({"a": 7777, "b/c": 1});
+        let mut found = violations(schema.clone(), instance.clone());
+        found.sort();
+        assert_eq!(found, ["", "/a", "/b~1c"]);
+        let text = format!("{:?}", validate(&schema, &instance).unwrap_err());
+        assert!(!text.contains("7777"), "{text}");
+        assert!(validate(&schema, &json!({"a": 5, "d": null})).is_ok());
+    }
+
+    #[test]
+    fn a_schema_refers_to_nothing_outside() {
+        for reference in [
+            "http://127.0.0.1:1/schema.json",
+            "file:///etc/passwd",
+            "https://json-schema.org/nothing",
+        ] {
+            let schema = json!({"$ref": reference});
+            assert!(validate(&schema, &json!({})).is_err(), "{reference}");
+        }
+        assert!(
+            validate(
+                &json!({"$ref": "#/$defs/a", "$defs": {"a": {"type": "object"}}}),
+                &json!({})
+            )
+            .is_ok()
+        );
+    }
+
+    #[test]
+    fn items_are_unique_by_their_values() {
+        let schema =
+            json!({"properties": {"a": {"uniqueItems": true}, "b": {"uniqueItems": false}}});
+        for items in [
+            json!([1, 1.0]),
+            json!([0, -0.0]),
+            json!([{"x": [2.0], "y": "z"}, 3, {"y": "z", "x": [2]}]),
+        ] {
+            assert_eq!(
+                violations(schema.clone(), json!({"a": items, "b": items})),
+                ["/a"],
+                "{items}"
+            );
+        }
+        let different = json!([
+            [],
+            [[]],
+            [[], []],
+            0,
+            false,
+            1.5,
+            1e300,
+            2e300,
+            u64::MAX,
+            u64::MAX - 1
+        ]);
+        assert_eq!(validate(&schema, &json!({"a": different})), Ok(()));
+    }
+
+    #[test]
+    fn a_pattern_takes_no_longer_than_its_text() {
+        let schema = json!({"properties": {"a": {"pattern": "^(a+)+$"}}});
+        let text = "a".repeat(5000) + "!";
+        assert_eq!(violations(schema, json!({"a": text})), ["/a"]);
+    }
+
+    #[test]
+    fn what_is_no_schema_is_refused() {
+        for schema in [
+            json!(7),
+            json!({"type": "number?"}),
+            json!({"properties": {"a": {"pattern": "("}}}),
+        ] {
+            assert!(check(&schema).is_err(), "{schema}");
+        }
+    }
+
+    #[test]
+    fn a_recursive_reference_of_an_older_dialect_is_not_followed() {
+        let schema = json!({"properties": {"a": {}, "x": {"$recursiveRef": "#", "unevaluatedProperties": false}}});
+        assert_eq!(violations(schema, json!({"x": {"a": 1}})), ["/x"]);
+    }
+
+    #[test]
+    fn a_violation_does_not_repeat_the_schema() {
+        let schema = json!({"properties": {"a": {"not": {"type": "string"}}, "b": {"enum": ["c".repeat(1000), 1]}}});
+        let refusal = validate(&schema, &json!({"a": "x", "b": 2})).unwrap_err();
+        assert_eq!(
+            refusal.violations[0].detail,
+            "value satisfies the schema in 'not'"
+        );
+        assert_eq!(refusal.violations[1].detail.len(), DETAIL_CHARS_MAX);
+    }
+
+    #[test]
+    fn only_the_first_violations_are_listed() {
+        let schema = json!({"items": {"type": "string"}});
+        assert_eq!(
+            violations(schema, json!(vec![0; 1000])).len(),
+            VIOLATIONS_MAX
+        );
+    }
+
+    #[test]
+    fn a_schema_cannot_choose_another_dialect() {
+        for dialect in [
+            "http://json-schema.org/draft-07/schema#",
+            "https://example.com/dialect",
+        ] {
+            let schema = json!({"$schema": dialect, "prefixItems": [{"type": "string"}]});
+            assert_eq!(violations(schema, json!([7])), ["/0"], "{dialect}");
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! Configuration sets: their keys, and the rules for the names in them.
+//!
+//! ```text
+//! /<namespace>/config/<app>/<env>/…        see `recipes::config` for the rest
+//! ```
+
+use bytes::Bytes;
+use model::KeyRange;
+use recipes::names::Namespace;
+
+use crate::error::Error;
+
+/// Longest name of an application, an environment or a label, in bytes.
+const NAME_BYTES_MAX: usize = 63;
+
+/// Longest name of an item or a client, in bytes.
+const KEY_BYTES_MAX: usize = 512;
+
+/// The configuration of an application in an environment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfigSet {
+    /// The namespace that contains the set.
+    pub namespace: Namespace,
+    /// The application, such as `shop`.
+    pub app: String,
+    /// The environment, such as `prod` or `prod.eu`.
+    pub env: String,
+}
+
+impl ConfigSet {
+    /// The set with these names.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Invalid`] if a name fails [`check_name`]. The client must correct it.
+    pub fn parse(namespace: Namespace, app: &str, env: &str) -> Result<Self, Error> {
+        check_name("an application", app)?;
+        check_name("an environment", env)?;
+        Ok(Self {
+            namespace,
+            app: app.to_owned(),
+            env: env.to_owned(),
+        })
+    }
+
+    /// The set of another environment of the application.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Invalid`] if `env` fails [`check_name`]. The client must correct it.
+    pub fn of_env(&self, env: &str) -> Result<Self, Error> {
+        Self::parse(self.namespace.clone(), &self.app, env)
+    }
+
+    /// The prefix of all its keys.
+    pub fn prefix(&self) -> Bytes {
+        format!("{}{}/{}/", all_sets(&self.namespace), self.app, self.env).into()
+    }
+
+    /// The key of one of its parts, such as `schema` or `items/colour`.
+    pub fn key(&self, part: &str) -> Bytes {
+        [self.prefix().as_ref(), part.as_bytes()].concat().into()
+    }
+
+    /// All keys of one of its folders, such as `items/`.
+    pub fn folder(&self, folder: &str) -> KeyRange {
+        KeyRange::prefix(self.key(folder))
+    }
+}
+
+/// The prefix of all sets of a namespace.
+pub fn all_sets(namespace: &Namespace) -> String {
+    format!("/{}/config/", namespace.as_str())
+}
+
+/// Splits a key below [`all_sets`] into application, environment and part.
+pub fn parts_of(rest: &str) -> Option<(&str, &str, &str)> {
+    let (app, rest) = rest.split_once('/')?;
+    let (env, part) = rest.split_once('/')?;
+    Some((app, env, part))
+}
+
+/// Checks a name: 1 to 63 letters, digits, `.`, `_` and `-`, beginning with a letter or a digit.
+/// `what` is the subject of the error message, such as "a label".
+///
+/// # Errors
+///
+/// [`Error::Invalid`] states the broken rule. The client must correct the name.
+pub fn check_name(what: &str, name: &str) -> Result<(), Error> {
+    let is_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+    let starts_well = name
+        .bytes()
+        .next()
+        .is_some_and(|byte| byte.is_ascii_alphanumeric());
+    if starts_well && name.len() <= NAME_BYTES_MAX && name.bytes().all(is_word) {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "{what} has a name of 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' or '-', and begins with a letter or a digit"
+    )))
+}
+
+/// Checks the key of an item: 1 to 512 bytes without control characters. No part between slashes is
+/// empty, `.` or `..`.
+///
+/// # Errors
+///
+/// [`Error::Invalid`] states the broken rule. The client must correct the key.
+pub fn check_item(key: &str) -> Result<(), Error> {
+    let parts_fit = key
+        .split('/')
+        .all(|part| !part.is_empty() && part != "." && part != "..");
+    if parts_fit && key.len() <= KEY_BYTES_MAX && !key.chars().any(char::is_control) {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "an item's key has 1 to {KEY_BYTES_MAX} bytes and no control characters; no part between slashes is empty, '.' or '..'"
+    )))
+}
+
+/// Checks the name of a client: like the key of an item, but without slashes.
+///
+/// # Errors
+///
+/// [`Error::Invalid`] states the broken rule. The client must correct the name.
+pub fn check_client(client: &str) -> Result<(), Error> {
+    check_item(client)?;
+    if client.contains('/') {
+        Err(Error::invalid("a client's name holds no slash"))
+    } else {
+        Ok(())
+    }
+}
+
+/// Parses the version of a release: a decimal number from 1 to `i64::MAX`.
+///
+/// # Errors
+///
+/// [`Error::Invalid`] states the broken rule. The client must correct the version.
+pub fn parse_version(text: &str) -> Result<u64, Error> {
+    let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let version = is_number.then(|| text.parse::<u64>().ok()).flatten();
+    let version = version.filter(|version| (1..=i64::MAX.unsigned_abs()).contains(version));
+    version.ok_or_else(|| Error::invalid("a release's version is a whole number above 0"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(app: &str, env: &str) -> Result<ConfigSet, Error> {
+        ConfigSet::parse(Namespace::default(), app, env)
+    }
+
+    #[test]
+    fn a_set_is_a_folder_of_its_namespace() {
+        let set = set("shop", "prod").unwrap();
+        assert_eq!(set.prefix(), "/default/config/shop/prod/");
+        assert_eq!(set.key("items/a"), "/default/config/shop/prod/items/a");
+        assert_eq!(
+            parts_of("shop/prod/items/a/b"),
+            Some(("shop", "prod", "items/a/b"))
+        );
+        assert_eq!(parts_of("shop/prod"), None);
+    }
+
+    #[test]
+    fn names_are_bounded() {
+        for name in ["", "-a", "a/b", "ü", "a b", &"x".repeat(64)] {
+            assert!(
+                set(name, "prod").is_err() && set("shop", name).is_err(),
+                "{name:?}"
+            );
+        }
+        for key in [
+            "",
+            "/",
+            "a//b",
+            "a/",
+            "a/../b",
+            ".",
+            "a\nb",
+            &"x".repeat(513),
+        ] {
+            assert!(check_item(key).is_err(), "{key:?}");
+        }
+        assert!(check_item("pool.size").is_ok() && check_item("größe/a b").is_ok());
+        assert!(check_client("web-1").is_ok() && check_client("a/b").is_err());
+        for version in ["", "0", "-1", "+1", "x", "9223372036854775808"] {
+            assert!(parse_version(version).is_err(), "{version:?}");
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Maps the errors of the crate `configuration` to problems.
+
+use configuration::{Error, SchemaError};
+
+use crate::problem::documents::Violation;
+use crate::problem::{Kind, Problem, ProblemExtensions};
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Invalid(detail) => Self::invalid(detail),
+            Error::Syntax {
+                detail,
+                line,
+                column,
+            } => Self::invalid(detail).with(ProblemExtensions {
+                line,
+                column,
+                ..ProblemExtensions::default()
+            }),
+            Error::ConfigTooLarge(detail) => Self::new(Kind::ConfigTooLarge, detail),
+            Error::ValueTooLarge(detail) => Self::new(Kind::ValueTooLarge, detail),
+            Error::SecretUnreadable(detail) => Self::new(Kind::SecretUnreadable, detail),
+            Error::Schema(error) => schema_violation(error),
+            Error::CheckerTimeout => Self::new(Kind::DeadlineExceeded, error.to_string()),
+            Error::Checker(error) => {
+                tracing::warn!(%error, "cannot check a JSON schema in a child process");
+                Self::new(
+                    Kind::Internal,
+                    "the member cannot check the schema; see its log",
+                )
+            }
+            Error::Internal(detail) => Self::new(Kind::Internal, detail),
+        }
+    }
+}
+
+fn schema_violation(error: SchemaError) -> Problem {
+    let errors: Vec<_> = error
+        .violations
+        .into_iter()
+        .map(|violation| Violation {
+            pointer: violation.pointer,
+            detail: violation.detail,
+        })
+        .collect();
+    Problem::new(Kind::SchemaViolation, error.reason).with(ProblemExtensions {
+        errors: (!errors.is_empty()).then_some(errors),
+        ..ProblemExtensions::default()
+    })
+}

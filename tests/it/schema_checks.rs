@@ -1,0 +1,200 @@
+//! The program as schema checker: its limits stop hostile schemas, and it leaves no process behind.
+
+use std::hint::black_box;
+use std::io::Write;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use configuration::Error;
+use configuration::schema::{Checker, Limits};
+use serde_json::{Map, Value, json};
+use testkit::TIMEOUT;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
+
+/// CPU time for the tests that are expected to use it up.
+const SHORT: Duration = Duration::from_millis(200);
+
+fn checker(cpu_time: Duration) -> Checker {
+    Checker {
+        program: PROGRAM.into(),
+        limits: Limits {
+            cpu_time,
+            memory_mib: 128,
+        },
+        timeout: TIMEOUT,
+    }
+}
+
+/// Checks a set whose only item, `x`, has this value.
+fn check(checker: &Checker, schema: &Value, value: Value) -> Result<(), Error> {
+    let items = Map::from_iter([("x".to_owned(), value)]);
+    checker.check(schema.to_string().as_bytes(), Some(items))
+}
+
+/// A chain of definitions that ends in the type `string`. `link` makes each definition from a
+/// reference to the next one.
+fn chain(length: usize, link: impl Fn(Value) -> Value) -> Value {
+    let reference = |index: usize| json!({"$ref": format!("#/$defs/{index}")});
+    let mut definitions: Map<_, _> = (0..length)
+        .map(|index| (index.to_string(), link(reference(index + 1))))
+        .collect();
+    definitions.insert(length.to_string(), json!({"type": "string"}));
+    json!({"$defs": definitions, "additionalProperties": reference(0)})
+}
+
+/// A schema and a value that need minutes, but little memory.
+fn slow_check() -> (Value, Value) {
+    let parts: Vec<_> = (0..5000)
+        .map(|index| json!({"items": {"not": {"const": index}}}))
+        .collect();
+    (
+        json!({"additionalProperties": {"allOf": parts}}),
+        json!(vec![-1; 500_000]),
+    )
+}
+
+#[test]
+fn a_check_stops_at_its_cpu_time() {
+    let (schema, value) = slow_check();
+    let error = check(&checker(SHORT), &schema, value).unwrap_err();
+    assert!(error.to_string().contains("200ms of CPU time"), "{error:?}");
+}
+
+#[test]
+fn a_check_stops_at_its_memory() {
+    // Each violation has a copy of the long name.
+    let schema = json!({"additionalProperties": {"additionalProperties": {"items": false}}});
+    let value = json!({"a".repeat(50_000): vec![0; 10_000]});
+    let error = check(&checker(TIMEOUT), &schema, value).unwrap_err();
+    assert!(error.to_string().contains("128 MiB of memory"), "{error:?}");
+}
+
+#[test]
+fn the_memory_of_the_member_does_not_count() {
+    let _resident = black_box(vec![1_u8; 200 * 1024 * 1024]);
+    let (schema, value) = slow_check();
+    let error = check(&checker(SHORT), &schema, value).unwrap_err();
+    assert!(error.to_string().contains("CPU time"), "{error:?}");
+}
+
+#[test]
+fn a_stack_overflow_is_an_error_of_the_schema() {
+    // The library follows the whole chain for each level of the value.
+    let mut schema = chain(4000, |next| json!({"allOf": [next], "minItems": 1}));
+    schema["$defs"]["4000"] = json!({"items": {"$ref": "#/$defs/0"}});
+    let value = (0..120).fold(json!(0), |inner, _| json!([inner]));
+    let error = check(&checker(TIMEOUT), &schema, value).unwrap_err();
+    assert!(error.to_string().contains("out of stack"), "{error:?}");
+}
+
+#[test]
+fn the_member_stops_waiting_at_its_timeout() {
+    let impatient = Checker {
+        timeout: SHORT,
+        ..checker(TIMEOUT)
+    };
+    let (schema, value) = slow_check();
+    let error = check(&impatient, &schema, value).unwrap_err();
+    assert!(matches!(error, Error::CheckerTimeout), "{error:?}");
+}
+
+/// The request is written out, because a member of an older version may send it.
+#[test]
+fn a_check_ends_when_its_member_is_gone() {
+    let (schema, value) = slow_check();
+    let request = json!({
+        "limits": {"cpu_time": {"secs": 60, "nanos": 0}, "memory_mib": 768},
+        "schema": schema.to_string(),
+        "items": {"x": value.to_string()},
+    });
+    let mut supervisor = Command::new(PROGRAM)
+        .arg("--schema-check=1")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut input = supervisor.stdin.take().unwrap();
+    writeln!(input, "{request}").unwrap();
+    drop(input);
+    let output = supervisor.wait_with_output().unwrap();
+    assert!(output.status.success());
+    assert_eq!(output.stdout, b"", "the check ran to its end or its limit");
+}
+
+#[test]
+fn a_value_may_be_as_deep_as_the_member_can_parse() {
+    let deepest = serde_json::from_str(&("[".repeat(127) + &"]".repeat(127))).unwrap();
+    check(&checker(TIMEOUT), &json!({"required": ["x"]}), deepest).unwrap();
+}
+
+/// Schemas and values that have made some version of the library slow or large.
+fn hostile_checks() -> Vec<(Value, Value)> {
+    let mut checks = Vec::new();
+    for list in ["allOf", "anyOf", "oneOf"] {
+        checks.push((chain(40, |next| json!({list: [next, next]})), json!(7)));
+        for unevaluated in ["unevaluatedProperties", "unevaluatedItems"] {
+            let link = |next| json!({list: [next, next], unevaluated: false});
+            checks.push((chain(40, link), json!({"a": 1})));
+        }
+    }
+    let dependent =
+        |next| json!({"dependentSchemas": {"a": next, "b": next}, "unevaluatedProperties": false});
+    checks.push((chain(40, dependent), json!({"a": 1, "b": 1})));
+    checks.push((chain(1500, |next| next), json!(7)));
+
+    let references: Map<_, _> = (0..14)
+        .map(|at| (at.to_string(), json!({"$ref": format!("#a{at}")})))
+        .collect();
+    let anchor = |inner, at| json!({"$anchor": format!("a{at}"), "dependentSchemas": {"z": inner}});
+    let anchors = (0..14).fold(json!({"dependentSchemas": references}), anchor);
+    let anchored = json!({"unevaluatedProperties": false, "dependentSchemas": {"z": anchors}});
+    checks.push((anchored, json!(7)));
+
+    let constants: Vec<_> = (0..1000).map(|index| json!({"const": index})).collect();
+    let patterns: Map<_, _> = (0..400)
+        .map(|index| (format!("\\w{{9000}}{index}"), json!(true)))
+        .collect();
+    let nest = |depth| (0..depth).fold(json!([]), |inner, _| json!([inner]));
+    let nests: Vec<_> = (0..8000)
+        .map(|index| json!([nest(index % 20), nest(index / 20 % 20), nest(index / 400)]))
+        .collect();
+    let many = vec![json!({}); 3000];
+    for (schema, value) in [
+        (
+            json!({"items": {"anyOf": constants}}),
+            json!(vec!["text"; 1000]),
+        ),
+        (
+            json!({"anyOf": vec![json!({"type": "integer"}); 1000]}),
+            json!(vec![0; 10_000]),
+        ),
+        (
+            json!({"pattern": "[ab]*a[ab]{2000}c"}),
+            json!("a".repeat(100_000)),
+        ),
+        (json!({"pattern": "\\d".repeat(50_000)}), json!("a")),
+        (json!({"patternProperties": patterns}), json!({"a": 1})),
+        (json!({"uniqueItems": true}), json!(nests)),
+        (
+            json!({"properties": {"a".repeat(20_000): {"anyOf": many}}}),
+            json!({}),
+        ),
+    ] {
+        checks.push((json!({"additionalProperties": schema}), value));
+    }
+    checks
+}
+
+#[test]
+fn a_hostile_schema_gets_its_violations_or_a_limit() {
+    for (index, (mut schema, value)) in hostile_checks().into_iter().enumerate() {
+        // So the check fails even where the library has become fast.
+        schema["required"] = json!(["missing"]);
+        let result = check(&checker(SHORT), &schema, value);
+        assert!(
+            matches!(result, Err(Error::Schema(_))),
+            "{index}: {result:?}"
+        );
+    }
+}
