@@ -13,11 +13,9 @@ use crate::config::{
     LabelOutcome, MoveLabel, Publish, PublishOutcome, WaitOutcome,
 };
 use crate::sync::{
-    Announce, AnnounceOutcome, Arrive, ArriveOutcome, CountDown, CounterOutcome, DropLatch, Enter,
-    EnterOutcome, FillVacancy, HoldBarrier, HoldOutcome, Increment, Join, JoinOutcome,
-    LatchOutcome, Leave, LeaveOutcome, Nominate, NominateOutcome, ScheduleOutcome, Send,
-    SetCounter, SetLatch, SetSchedule, Settle, SettleOutcome, StepDown, StepDownOutcome, Take,
-    TakeOutcome, Tick,
+    Arrive, ArriveOutcome, CountDown, CounterOutcome, DropLatch, Enter, EnterOutcome, HoldBarrier,
+    HoldOutcome, Increment, Join, JoinOutcome, LatchOutcome, Leave, LeaveOutcome, ScheduleOutcome,
+    Send, SetCounter, SetLatch, SetSchedule, Settle, SettleOutcome, Take, TakeOutcome, Tick,
 };
 use crate::{
     Amend, AmendOutcome, Campaign, Claim, ClaimOutcome, GiveUp, GiveUpOutcome, Idempotent,
@@ -173,14 +171,6 @@ recipes! {
     36 Take -> TakeOutcome,
     /// Settles a message on loan.
     37 Settle -> SettleOutcome,
-    /// Makes a session a candidate in a priority election.
-    38 Nominate -> NominateOutcome,
-    /// Ends a candidacy in a priority election.
-    39 StepDown -> StepDownOutcome,
-    /// Fills a vacancy in a priority election.
-    40 FillVacancy needs TakePart -> (),
-    /// Changes the value of the leader of a priority election.
-    41 Announce -> AnnounceOutcome,
     /// Creates, changes or deletes a schedule.
     42 SetSchedule needs Write -> ScheduleOutcome,
     /// Records that a schedule was due.
@@ -223,13 +213,12 @@ impl Command {
     /// claim, a place in a barrier, a message on loan, a candidacy. Nothing is decoded.
     #[must_use]
     pub fn is_release(encoded: &[u8]) -> bool {
-        const RELEASES: [u8; 6] = [
+        const RELEASES: [u8; 5] = [
             Release::TAG,
             GiveUp::TAG,
             TakeBack::TAG,
             Leave::TAG,
             Settle::TAG,
-            StepDown::TAG,
         ];
         encoded.first().is_some_and(|tag| RELEASES.contains(tag))
     }
@@ -269,9 +258,9 @@ impl Command {
         let range = |prefix: &Bytes| KeyRange::prefix(prefix.clone());
         match self {
             Self::Claim(claim) => claim
-                .places
+                .targets
                 .iter()
-                .map(|place| range(place.line()))
+                .map(|target| range(target.wait_queue()))
                 .collect(),
             Self::Take(take) => vec![range(&take.messages), range(&take.holds)],
             Self::SetLimit(SetLimit { prefix, .. })
@@ -279,10 +268,7 @@ impl Command {
             | Self::Proclaim(Proclaim { prefix, .. })
             | Self::Enter(Enter { prefix, .. })
             | Self::Leave(Leave { prefix, .. })
-            | Self::Arrive(Arrive { prefix, .. })
-            | Self::Nominate(Nominate { prefix, .. })
-            | Self::StepDown(StepDown { prefix, .. })
-            | Self::FillVacancy(FillVacancy { prefix }) => vec![range(prefix)],
+            | Self::Arrive(Arrive { prefix, .. }) => vec![range(prefix)],
             Self::Idempotent(once) => once
                 .command
                 .as_deref()

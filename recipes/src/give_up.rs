@@ -18,12 +18,12 @@
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, Revision, Right, namespace_of, wire};
 
-use crate::claim_place::{contender_key, place_list, sharers, writers};
-use crate::claim_record::PLACES_MAX;
+use crate::claim_record::TARGETS_MAX;
+use crate::claim_target::target_list;
 use crate::invalid::{Invalid, check_key};
-use crate::names::{VERBATIM_NAMESPACE, notified_session};
+use crate::names::notified_session;
 use crate::permission::{Owner, RequiredPermission};
-use crate::{ClaimRecord, ClaimStatus, Ledger, Place, ResourceKind, lists_keys};
+use crate::{ClaimRecord, ClaimStatus, ClaimTarget, Ledger, ResourceKind, lists_keys};
 
 /// Gives up a claim, whether it holds or waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ pub enum GiveUpExtent {
     /// A claim of any session, which is notified.
     Broken(Notice),
     /// The claim on these places, unless it holds.
-    IfWaiting(Vec<Place>),
+    IfWaiting(Vec<ClaimTarget>),
     /// As [`Self::IfUnseen`], and only while this key does not exist. It marks a round in which all
     /// places are taken.
     IfUncounted(Bytes),
@@ -88,7 +88,7 @@ wire! { GiveUpExtent:
     1 name => Hold(name),
     2 => IfUnseen,
     3 notice => Broken(notice),
-    4 places: place_list => IfWaiting(places),
+    4 targets: target_list => IfWaiting(targets),
     5 sign => IfUncounted(sign),
     6 revision => IfUnchangedSince(revision),
 }
@@ -131,12 +131,14 @@ impl GiveUp {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         match &self.extent {
             GiveUpExtent::Broken(notice) => notice.check(&self.record)?,
-            GiveUpExtent::IfWaiting(places) if places.is_empty() || places.len() > PLACES_MAX => {
-                return Err(Invalid::PlacesOutOfRange);
+            GiveUpExtent::IfWaiting(targets)
+                if targets.is_empty() || targets.len() > TARGETS_MAX =>
+            {
+                return Err(Invalid::TargetsOutOfRange);
             }
-            GiveUpExtent::IfWaiting(places) => places
+            GiveUpExtent::IfWaiting(targets) => targets
                 .iter()
-                .try_for_each(|place| place.check(LeaseId::new(i64::MAX)))?,
+                .try_for_each(|target| target.check(LeaseId::new(i64::MAX)))?,
             GiveUpExtent::IfUncounted(sign) => check_key(sign)?,
             GiveUpExtent::Whole
             | GiveUpExtent::Hold(_)
@@ -182,7 +184,7 @@ impl GiveUp {
             GiveUpExtent::IfUnseen
             | GiveUpExtent::IfUncounted(_)
             | GiveUpExtent::IfUnchangedSince(_) => {}
-            GiveUpExtent::IfWaiting(places) => match waits(places, kv.lease, ledger)? {
+            GiveUpExtent::IfWaiting(targets) => match waits(targets, kv.lease, ledger)? {
                 Some(true) => {}
                 Some(false) => return Ok(GiveUpOutcome::Stays { holds }),
                 None => return Ok(GiveUpOutcome::Stale { current: token }),
@@ -269,14 +271,13 @@ impl Notice {
     }
 }
 
-/// Whether a key can be the record of a session's claim. In the namespace `-`, the name of a lock
-/// can be any folder.
+/// Whether a key can be the record of a session's claim.
 pub(crate) fn is_record(kv: &KeyValue) -> bool {
     use ResourceKind::{Elections, Locks, Semaphores};
-    let is_place = [Locks, Semaphores, Elections]
+    let is_target = [Locks, Semaphores, Elections]
         .iter()
         .any(|kind| kind.admits(&kv.key));
-    kv.lease.is_some() && (is_place || lists_keys(&kv.key))
+    kv.lease.is_some() && (is_target || lists_keys(&kv.key))
 }
 
 /// The claim's token: the create revision of its first key. If another client has deleted that key,
@@ -298,16 +299,16 @@ pub(crate) fn token_of<L: Ledger>(
 /// Whether one of a session's places waits; `None` if a place is missing, because the session has a
 /// different claim by now.
 fn waits<L: Ledger>(
-    places: &[Place],
+    targets: &[ClaimTarget],
     lease: LeaseId,
     ledger: &mut L,
 ) -> Result<Option<bool>, L::Fault> {
     let mut waits = false;
-    for place in places {
-        let Some(own) = ledger.get(&place.key(lease))? else {
+    for target in targets {
+        let Some(own) = ledger.get(&target.key(lease))? else {
             return Ok(None);
         };
-        waits |= place.status(ledger, own.create_revision, &own.key)? != ClaimStatus::Granted;
+        waits |= target.status(ledger, own.create_revision, &own.key)? != ClaimStatus::Granted;
     }
     Ok(Some(waits))
 }
@@ -335,14 +336,7 @@ fn keys_of<L: Ledger>(
 fn belongs_to(listed: &KeyValue, record: &KeyValue) -> bool {
     let [own, other] =
         [record, listed].map(|kv| namespace_of(&kv.key).map(|(namespace, _)| namespace));
-    // Upgrades and downgrades add keys. With a name that is an etcd prefix, they lie in any
-    // namespace.
-    let is_added = || {
-        let ends_with = |folder: Bytes| listed.key.ends_with(&contender_key(&folder, record.lease));
-        own == Some(VERBATIM_NAMESPACE.as_bytes())
-            && (ends_with(writers(b"/")) || ends_with(sharers(b"/")))
-    };
-    let is_near = listed.create_revision == record.create_revision || own == other || is_added();
+    let is_near = listed.create_revision == record.create_revision || own == other;
     record.lease.is_some() && listed.lease == record.lease && is_near
 }
 
@@ -354,7 +348,7 @@ mod tests {
     use crate::{Campaign, Command, Outcome, Session, ValueMetadata};
 
     /// One command for each kind of place other than locks, and the key of the place.
-    fn places(lease: LeaseId) -> [(Command, &'static str); 4] {
+    fn targets(lease: LeaseId) -> [(Command, &'static str); 4] {
         let session = || Session::Existing(lease);
         let campaign = |prefix: &'static str, media_type: &'static str| {
             let about = Some(ValueMetadata {
@@ -390,8 +384,8 @@ mod tests {
 
     /// The client repeats its request over another connection, then closes the first.
     #[test]
-    fn a_place_that_another_request_has_returned_is_not_given_up() {
-        for (command, key) in places(LeaseId::new(7)) {
+    fn a_position_that_another_request_has_returned_is_not_given_up() {
+        for (command, key) in targets(LeaseId::new(7)) {
             let mut ledger = MemoryLedger::default();
             ledger.grant(LeaseId::new(7), 10);
             let hang_up = Command::GiveUp(GiveUp {

@@ -22,7 +22,7 @@ use model::{CodecError, KeyValue, LeaseId, Revision, Right, Wire, wire};
 use crate::invalid::{Invalid, TTL_SECONDS_MAX, check_key};
 use crate::permission::RequiredPermission;
 use crate::stored_outcome::StoredOutcome;
-use crate::sync::{Arrive, Enter, Join, Nominate};
+use crate::sync::{Arrive, Enter, Join};
 use crate::{
     Campaign, Claim, Command, Ledger, OpenSession, Outcome, Recipe, Session, SessionOutcome, apply,
     contender_key,
@@ -138,7 +138,7 @@ impl Idempotent {
         &self,
         ledger: &mut L,
     ) -> Result<Box<IdempotentOutcome>, L::Fault> {
-        self.carry_out(ledger).map(Box::new)
+        self.execute(ledger).map(Box::new)
     }
 
     /// The present key at the place of the record.
@@ -146,7 +146,7 @@ impl Idempotent {
         ledger.as_member(|ledger| ledger.get(&self.record))
     }
 
-    fn carry_out<L: Ledger>(&self, ledger: &mut L) -> Result<IdempotentOutcome, L::Fault> {
+    fn execute<L: Ledger>(&self, ledger: &mut L) -> Result<IdempotentOutcome, L::Fault> {
         // The stored outcome names the session.
         if let Some(Command::OpenSession(OpenSession {
             record: Some(record),
@@ -174,7 +174,7 @@ impl Idempotent {
                 (&self.command, &outcome)
             {
                 let lease = may_have_opened(command, *lease, ledger)?.then_some(*lease);
-                if let Some(command) = asked_again(command, lease, generation) {
+                if let Some(command) = requested_again(command, lease, generation) {
                     ledger.permit(command.permission().owner)?;
                     return apply(&command, ledger).map(IdempotentOutcome::First);
                 }
@@ -259,7 +259,7 @@ fn is_once(encoded: &[u8]) -> bool {
 /// # Errors
 ///
 /// A local failure; pass it on.
-pub fn was_answered<L: Ledger>(ledger: &mut L, encoded: &Bytes) -> Result<bool, L::Fault> {
+pub fn has_stored_response<L: Ledger>(ledger: &mut L, encoded: &Bytes) -> Result<bool, L::Fault> {
     if !is_once(encoded) {
         return Ok(false);
     }
@@ -310,7 +310,7 @@ fn fits(command: &Command, stored: &StoredOutcome) -> bool {
         (StoredOutcome::Sent { message }, Command::Send(send)) => {
             message.starts_with(&send.messages)
         }
-        (StoredOutcome::Loan { message, hold, .. }, Command::Take(take)) => {
+        (StoredOutcome::Delivery { message, hold, .. }, Command::Take(take)) => {
             message.starts_with(&take.messages) && hold.starts_with(&take.holds)
         }
         _ => false,
@@ -318,15 +318,14 @@ fn fits(command: &Command, stored: &StoredOutcome) -> bool {
 }
 
 /// The session of a command that takes a place for it.
-macro_rules! session_of_place {
+macro_rules! session_of_claim {
     ($command:expr) => {
         match $command {
             Command::Claim(Claim { session, .. })
             | Command::Campaign(Campaign { session, .. })
             | Command::Enter(Enter { session, .. })
             | Command::Arrive(Arrive { session, .. })
-            | Command::Join(Join { session, .. })
-            | Command::Nominate(Nominate { session, .. }) => Some(session),
+            | Command::Join(Join { session, .. }) => Some(session),
             _ => None,
         }
     };
@@ -334,7 +333,7 @@ macro_rules! session_of_place {
 
 /// The session that a command opens together with a place, and the key of its record.
 fn opened_beside(command: &Command) -> Option<(&OpenSession, &Bytes)> {
-    match session_of_place!(command)? {
+    match session_of_claim!(command)? {
         Session::New(open) => open.record.as_ref().map(|record| (open, &record.key)),
         Session::Existing(_) => None,
     }
@@ -374,7 +373,7 @@ fn renamed(key: &Bytes, from: LeaseId, to: LeaseId) -> Bytes {
 ///
 /// `lease` is `None` if the stored id names another session. The command then names the session
 /// that it would have opened. That one does not exist, so the outcome is that of an ended session.
-fn asked_again(
+fn requested_again(
     command: &Command,
     lease: Option<LeaseId>,
     generation: Option<u64>,
@@ -383,7 +382,7 @@ fn asked_again(
     if let Command::Arrive(arrive) = &mut command {
         arrive.generation = generation;
     }
-    let session = session_of_place!(&mut command)?;
+    let session = session_of_claim!(&mut command)?;
     let opened = session.lease();
     let lease = lease.unwrap_or(opened);
     *session = Session::Existing(lease);

@@ -23,9 +23,6 @@ const NAME_BYTES_MAX: usize = 512;
 /// The namespace of paths without one.
 const DEFAULT_NAMESPACE: &str = "default";
 
-/// The namespace in which names are prefixes of etcd keys.
-pub const VERBATIM_NAMESPACE: &str = "-";
-
 /// The folder of the notices to sessions in a namespace.
 pub const NOTICES: &str = "_notices/";
 
@@ -45,8 +42,7 @@ impl Default for Namespace {
 }
 
 impl Namespace {
-    /// Parses a name: letters, digits, `.`, `_` and `-`, beginning with a letter or digit; or `-`
-    /// alone.
+    /// Parses a name: letters, digits, `.`, `_` and `-`, beginning with a letter or digit.
     ///
     /// # Errors
     ///
@@ -58,18 +54,12 @@ impl Namespace {
             .next()
             .is_some_and(|byte| byte.is_ascii_alphanumeric());
         let is_name = starts_well && text.len() <= NAMESPACE_BYTES_MAX && text.bytes().all(is_word);
-        if is_name || text == VERBATIM_NAMESPACE {
+        if is_name {
             return Ok(Self(text.to_owned()));
         }
         Err(InvalidName(format!(
             "a namespace has 1 to {NAMESPACE_BYTES_MAX} letters, digits, '.', '_' or '-', and begins with a letter or a digit"
         )))
-    }
-
-    /// The namespace in which names are prefixes of etcd keys.
-    #[must_use]
-    pub fn verbatim() -> Self {
-        Self(VERBATIM_NAMESPACE.to_owned())
     }
 
     /// The name.
@@ -92,7 +82,7 @@ impl Namespace {
 
     /// Prefix of the keys of stored answers to idempotent requests.
     #[must_use]
-    pub fn answers(&self) -> Bytes {
+    pub fn responses(&self) -> Bytes {
         format!("/{}/_requests/", self.0).into()
     }
 
@@ -106,12 +96,6 @@ impl Namespace {
     #[must_use]
     pub fn session_record(&self, session: SessionId) -> Bytes {
         contender_key(&self.session_records(), session.lease())
-    }
-
-    /// Whether names are prefixes of etcd keys here.
-    #[must_use]
-    pub fn is_verbatim(&self) -> bool {
-        self.0 == VERBATIM_NAMESPACE
     }
 
     /// Whether it is the namespace of paths without one.
@@ -160,22 +144,6 @@ pub fn escape(name: &str) -> String {
     name.replace('%', "%25").replace('/', "%2F")
 }
 
-/// The prefix of etcd keys to which a key below `/-/_meta/` belongs; `None` for other keys.
-#[must_use]
-pub fn prefix_of_verbatim_meta(key: &[u8]) -> Option<Bytes> {
-    let name = key
-        .strip_prefix(b"/-/_meta/")?
-        .split(|byte| *byte == b'/')
-        .nth(1)?;
-    Some(
-        (String::from_utf8_lossy(name)
-            .replace("%2F", "/")
-            .replace("%25", "%")
-            + "/")
-            .into(),
-    )
-}
-
 /// Id of a session: a lease id that all clients spell alike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionId(LeaseId);
@@ -196,7 +164,7 @@ impl SessionId {
             .map(|raw| Self(LeaseId::new(raw)))
             .ok_or_else(|| {
                 InvalidName(
-                    "a session id is the `id` that opening the session answered: 1 to 7fffffffffffffff in lower-case \
+                    "a session id is the `id` that opening the session returned: 1 to 7fffffffffffffff in lower-case \
                      hexadecimal without leading zeros"
                         .to_owned(),
                 )
@@ -234,7 +202,7 @@ mod tests {
             assert!(check_name(name).is_err(), "{name:?}");
         }
         let long = "x".repeat(NAMESPACE_BYTES_MAX + 1);
-        for name in ["", "_a", ".a", "a/b", "a b", "--", "ü", &long] {
+        for name in ["", "_a", ".a", "a/b", "a b", "-", "--", "ü", &long] {
             assert!(Namespace::parse(name).is_err(), "{name:?}");
         }
     }

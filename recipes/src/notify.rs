@@ -52,7 +52,7 @@ impl Notify {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<NotifyOutcome, L::Fault> {
         ledger.permit_to_take_part(&self.record)?;
-        // In the namespace `-`, the name of a lock can be the folder of the sessions.
+        // A client may take part with the record of any session, but that record is no claim.
         let claim = ledger
             .get(&self.record)?
             .filter(|kv| !is_session_record(&kv.key, kv.lease));

@@ -26,7 +26,7 @@ pub struct RequiredPermission<'a> {
 pub enum Owner<'a> {
     /// No session: the right alone is sufficient.
     Any,
-    /// The session of a party or a candidate. Its key is in `folder` below `prefix`.
+    /// The session of a party. Its key is in `folder` below `prefix`.
     Contender {
         /// Prefix of the keys of the resource.
         prefix: &'a Bytes,
@@ -41,7 +41,7 @@ pub enum Owner<'a> {
     /// The session to which this key is attached; any, if it has no lease.
     OfKey(&'a Bytes),
     /// The session of the first key in the line of this prefix.
-    FirstInLine(&'a Bytes),
+    FirstInQueue(&'a Bytes),
 }
 
 impl<'a> RequiredPermission<'a> {
@@ -55,7 +55,7 @@ impl<'a> RequiredPermission<'a> {
 
     /// The right to take part, with this session. A session that the command opens belongs to the
     /// proposer.
-    pub(crate) const fn to_take_part(session: &Session) -> Self {
+    pub(crate) const fn to_participate(session: &Session) -> Self {
         match session {
             Session::Existing(lease) => Self::of(Owner::Participant(*lease)),
             Session::New(_) => Self::of_any(Right::TakePart),

@@ -17,7 +17,6 @@ use bytes::Bytes;
 use model::{KeyValue, Revision};
 
 use crate::claim_record::weight_of;
-use crate::sync::candidate::priority_of;
 
 /// Maximum number of contenders in a block: few enough that moving them copies only some kilobytes,
 /// enough to keep the number of blocks low.
@@ -32,9 +31,6 @@ pub struct Contender {
     pub key: Bytes,
     /// Number of permits that it takes: at least one.
     pub weight: u32,
-    /// Its priority, if it is a candidate of a priority election. It does not affect the order of
-    /// the queue.
-    pub priority: Option<i32>,
 }
 
 impl Contender {
@@ -43,16 +39,14 @@ impl Contender {
     pub fn of(kv: &KeyValue) -> Self {
         let key = Bytes::copy_from_slice(&kv.key);
         let weight = weight_of(&kv.value);
-        let priority = priority_of(kv);
         Self {
             create_revision: kv.create_revision,
             key,
             weight,
-            priority,
         }
     }
 
-    fn place(&self) -> (Revision, &[u8]) {
+    fn position(&self) -> (Revision, &[u8]) {
         (self.create_revision, &self.key)
     }
 }
@@ -100,11 +94,11 @@ impl Queue {
     /// Whether a contender has this place.
     #[must_use]
     pub fn contains(&self, create_revision: Revision, key: &[u8]) -> bool {
-        let place = (create_revision, key);
-        let block = self.blocks.get(self.block_of(place));
+        let position = (create_revision, key);
+        let block = self.blocks.get(self.block_of(position));
         block.is_some_and(|block| {
             block
-                .binary_search_by(|other| other.place().cmp(&place))
+                .binary_search_by(|other| other.position().cmp(&position))
                 .is_ok()
         })
     }
@@ -112,12 +106,12 @@ impl Queue {
     /// Number of contenders before this place, whether or not it is taken.
     #[must_use]
     pub fn ahead_of(&self, create_revision: Revision, key: &[u8]) -> usize {
-        let place = (create_revision, key);
-        let index = self.block_of(place);
+        let position = (create_revision, key);
+        let index = self.block_of(position);
         let earlier: usize = self.blocks[..index].iter().map(Vec::len).sum();
         earlier
             + self.blocks.get(index).map_or(0, |block| {
-                block.partition_point(|other| other.place() < place)
+                block.partition_point(|other| other.position() < position)
             })
     }
 
@@ -146,11 +140,11 @@ impl Queue {
     /// Sum of the weights before this place, whether or not it is taken.
     #[must_use]
     pub fn weight_ahead_of(&self, create_revision: Revision, key: &[u8]) -> u64 {
-        let place = (create_revision, key);
-        let index = self.block_of(place);
+        let position = (create_revision, key);
+        let index = self.block_of(position);
         let earlier: u64 = self.weights[..index].iter().sum();
         let block = self.blocks.get(index).map_or(&[][..], Vec::as_slice);
-        let before = block.iter().take_while(|other| other.place() < place);
+        let before = block.iter().take_while(|other| other.position() < position);
         earlier + before.map(|other| u64::from(other.weight)).sum::<u64>()
     }
 
@@ -167,43 +161,26 @@ impl Queue {
     }
 
     /// Adds the contender of a key. An existing one keeps its place and gets the key's present
-    /// weight and priority.
+    /// weight.
     pub fn join(&mut self, kv: &KeyValue) {
-        self.insert_with(
-            kv.create_revision,
-            &kv.key,
-            weight_of(&kv.value),
-            priority_of(kv),
-        );
+        self.insert(kv.create_revision, &kv.key, weight_of(&kv.value));
     }
 
     /// Adds a contender. For an existing one it changes the weight, since a rewritten key keeps its
     /// create revision.
     pub fn insert(&mut self, create_revision: Revision, key: &[u8], weight: u32) {
-        self.insert_with(create_revision, key, weight, None);
-    }
-
-    fn insert_with(
-        &mut self,
-        create_revision: Revision,
-        key: &[u8],
-        weight: u32,
-        priority: Option<i32>,
-    ) {
-        let place = (create_revision, key);
+        let position = (create_revision, key);
         let contender = || Contender {
             create_revision,
             key: Bytes::copy_from_slice(key),
             weight,
-            priority,
         };
-        let index = self.block_of(place);
+        let index = self.block_of(position);
         let Some(block) = self.blocks.get_mut(index) else {
             return self.push(contender());
         };
-        match block.binary_search_by(|other| other.place().cmp(&place)) {
+        match block.binary_search_by(|other| other.position().cmp(&position)) {
             Ok(at) => {
-                block[at].priority = priority;
                 let old = std::mem::replace(&mut block[at].weight, weight);
                 self.weights[index] = self.weights[index] - u64::from(old) + u64::from(weight);
             }
@@ -240,12 +217,12 @@ impl Queue {
 
     /// Removes a contender, if it exists.
     pub fn remove(&mut self, create_revision: Revision, key: &[u8]) {
-        let place = (create_revision, key);
-        let index = self.block_of(place);
+        let position = (create_revision, key);
+        let index = self.block_of(position);
         let Some(block) = self.blocks.get_mut(index) else {
             return;
         };
-        let Ok(at) = block.binary_search_by(|other| other.place().cmp(&place)) else {
+        let Ok(at) = block.binary_search_by(|other| other.position().cmp(&position)) else {
             return;
         };
         let gone = block.remove(at);
@@ -260,10 +237,10 @@ impl Queue {
         }
     }
 
-    /// The first block that ends at or after `place`; past the last one when none does.
-    fn block_of(&self, place: (Revision, &[u8])) -> usize {
+    /// The first block that ends at or after `position`; past the last one when none does.
+    fn block_of(&self, position: (Revision, &[u8])) -> usize {
         self.blocks
-            .partition_point(|block| block.last().is_some_and(|last| last.place() < place))
+            .partition_point(|block| block.last().is_some_and(|last| last.position() < position))
     }
 
     /// Merges two blocks that together fill at most half of one.

@@ -31,7 +31,7 @@ pub struct InUse {
 pub struct ResourceCounts {
     in_use: InUse,
     /// Number of keys of each lock and each election, by their common prefix.
-    lines: BTreeMap<Bytes, u64>,
+    wait_queues: BTreeMap<Bytes, u64>,
 }
 
 /// Resource to which a key on a lease belongs.
@@ -53,41 +53,41 @@ impl ResourceCounts {
 
     /// Counts a key that was attached to a lease.
     pub fn add(&mut self, key: &Bytes) {
-        let mut is_first = |line: usize| match self.lines.get_mut(&key[..line]) {
+        let mut is_first = |wait_queue: usize| match self.wait_queues.get_mut(&key[..wait_queue]) {
             Some(keys) => {
                 *keys += 1;
                 0
             }
             None => {
-                self.lines.insert(key.slice(..line), 1);
+                self.wait_queues.insert(key.slice(..wait_queue), 1);
                 1
             }
         };
         match owner_of(key) {
             Some(Owner::Session) => self.in_use.sessions += 1,
-            Some(Owner::Lock(line)) => self.in_use.locks += is_first(line),
-            Some(Owner::Election(line)) => self.in_use.elections += is_first(line),
+            Some(Owner::Lock(wait_queue)) => self.in_use.locks += is_first(wait_queue),
+            Some(Owner::Election(wait_queue)) => self.in_use.elections += is_first(wait_queue),
             None => {}
         }
     }
 
     /// Stops counting a key that [`Self::add`] has counted.
     pub fn remove(&mut self, key: &Bytes) {
-        let mut is_last = |line: usize| {
-            let Some(keys) = self.lines.get_mut(&key[..line]) else {
+        let mut is_last = |wait_queue: usize| {
+            let Some(keys) = self.wait_queues.get_mut(&key[..wait_queue]) else {
                 return 0;
             };
             *keys -= 1;
             let is_last = *keys == 0;
             if is_last {
-                self.lines.remove(&key[..line]);
+                self.wait_queues.remove(&key[..wait_queue]);
             }
             u64::from(is_last)
         };
         match owner_of(key) {
             Some(Owner::Session) => self.in_use.sessions -= 1,
-            Some(Owner::Lock(line)) => self.in_use.locks -= is_last(line),
-            Some(Owner::Election(line)) => self.in_use.elections -= is_last(line),
+            Some(Owner::Lock(wait_queue)) => self.in_use.locks -= is_last(wait_queue),
+            Some(Owner::Election(wait_queue)) => self.in_use.elections -= is_last(wait_queue),
             None => {}
         }
     }
@@ -103,12 +103,12 @@ fn owner_of(key: &[u8]) -> Option<Owner> {
     }
     // The key of a claim or a candidate has a session after the name.
     parts.next()?;
-    let line = key.len() - rest.len() + folder.len() + 1 + name.len();
+    let wait_queue = key.len() - rest.len() + folder.len() + 1 + name.len();
     match ResourceKind::of_folder(folder)? {
         ResourceKind::Locks | ResourceKind::RwLocks | ResourceKind::Semaphores => {
-            Some(Owner::Lock(line))
+            Some(Owner::Lock(wait_queue))
         }
-        ResourceKind::Elections | ResourceKind::PriorityElections => Some(Owner::Election(line)),
+        ResourceKind::Elections => Some(Owner::Election(wait_queue)),
         _ => None,
     }
 }
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lock_counts_once_however_many_stand_in_its_line() {
+    fn a_lock_counts_once_however_many_stand_in_its_wait_queue() {
         let mut tally = ResourceCounts::default();
         let keys = [
             "/a/_sessions/1f",
@@ -130,8 +130,8 @@ mod tests {
             "/a/rw-locks/x/write/2f",
             "/a/semaphores/x/claims/1f",
             "/a/elections/x/1f",
-            "/a/priority-elections/x/candidates/1f",
-            "/a/priority-elections/x/leader",
+            "/a/elections/y/1f",
+            "/a/elections/y/2f",
             "/a/locks/x",
             "/a/_meta/rw-locks/x/1f",
             "/a/kv/locks/x/1f",
@@ -156,6 +156,6 @@ mod tests {
             .chain(&keys[..1])
             .for_each(|key| tally.remove(key));
         assert_eq!(tally.in_use(), InUse::default());
-        assert!(tally.lines.is_empty());
+        assert!(tally.wait_queues.is_empty());
     }
 }

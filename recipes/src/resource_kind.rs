@@ -60,8 +60,6 @@ resource_kinds! {
     /// Elections with one leader at a time, who has a fencing token. The oldest candidate leads
     /// next. `etcdctl elect` takes part in them.
     Elections "elections": "an election" for "one replica that works, and that all others can find",
-    /// Priority elections, in which the candidate with the highest priority leads next.
-    PriorityElections "priority-elections": "a priority election" for "one replica that works, chosen by its priority",
     /// Queues that give each message to one worker at a time, at least once. After too many
     /// attempts, a message becomes a dead letter.
     Queues "queues": "a queue" for "to share out work, and to give it to another worker if one dies",
@@ -90,16 +88,6 @@ impl ResourceKind {
         Self::ALL.into_iter().find(|kind| kind.folder() == folder)
     }
 
-    /// Whether its names can be prefixes of etcd keys. All keys of such a kind are below one
-    /// prefix, except records of claims.
-    #[must_use]
-    pub const fn may_be_verbatim(self) -> bool {
-        matches!(
-            self,
-            Self::Locks | Self::RwLocks | Self::Semaphores | Self::LockSets | Self::Elections
-        )
-    }
-
     /// Whether a claim of this kind can have this key: it is below a resource of the kind, or in no
     /// folder of recipes, timers or plain keys.
     pub(crate) fn admits(self, key: &[u8]) -> bool {
@@ -122,17 +110,15 @@ impl ResourceKind {
             .strip_prefix(b"/")
     }
 
-    /// Prefix of the keys that name a namespace's resources of this kind. `None` in namespace `-`,
-    /// where names have no common prefix.
+    /// Prefix of the keys that name a namespace's resources of this kind.
     #[must_use]
-    pub fn names_in(self, namespace: &Namespace) -> Option<String> {
+    pub fn names_in(self, namespace: &Namespace) -> String {
         let meta = if matches!(self, Self::Semaphores | Self::LockSets) {
             "_meta/"
         } else {
             ""
         };
-        (!namespace.is_verbatim())
-            .then(|| format!("/{}/{meta}{}/", namespace.as_str(), self.folder()))
+        format!("/{}/{meta}{}/", namespace.as_str(), self.folder())
     }
 }
 

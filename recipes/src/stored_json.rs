@@ -4,8 +4,6 @@
 //! the memory of its text. So each kind of record has a bound, which the records of Quorate never
 //! exceed. A larger record is unreadable.
 
-use std::str::FromStr;
-
 use serde::de::DeserializeOwned;
 
 /// Memory of a parsed value in bytes, with its name or with the spare room of its array.
@@ -57,12 +55,12 @@ pub fn json_memory(text: &[u8]) -> usize {
 
 /// The number of 32 bits after `beginning` at the front of a text. One command can read a number
 /// from each key of a long line, so this function looks at only a few bytes.
-pub(crate) fn number_after<N: FromStr>(beginning: &[u8], text: &[u8]) -> Option<N> {
+pub(crate) fn number_after(beginning: &[u8], text: &[u8]) -> Option<u32> {
     let rest = text.strip_prefix(beginning)?;
     let length = rest
         .iter()
         .take(NUMBER_BYTES_MAX)
-        .take_while(|byte| matches!(byte, b'0'..=b'9' | b'-'))
+        .take_while(|byte| byte.is_ascii_digit())
         .count();
     std::str::from_utf8(&rest[..length]).ok()?.parse().ok()
 }

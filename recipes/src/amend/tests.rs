@@ -6,19 +6,19 @@ use super::*;
 use crate::testing::MemoryLedger;
 use crate::{Claim, ClaimOutcome, Enqueue, GiveUp, GiveUpExtent, Session};
 
-const RW: &str = "rw/";
+const RW: &str = "/a/rw-locks/a/";
 
-fn place(mode: char) -> Place {
+fn target(mode: char) -> ClaimTarget {
     let prefix = RW.into();
     if mode == 'w' {
-        Place::Writer { prefix }
+        ClaimTarget::Writer { prefix }
     } else {
-        Place::Reader { prefix }
+        ClaimTarget::Reader { prefix }
     }
 }
 
 fn record(id: i64) -> Bytes {
-    format!("/-/_meta/rw-locks/a/{id:x}").into()
+    format!("/a/_meta/rw-locks/a/{id:x}").into()
 }
 
 fn with_leases(count: i64) -> MemoryLedger {
@@ -27,10 +27,10 @@ fn with_leases(count: i64) -> MemoryLedger {
     ledger
 }
 
-fn ask(ledger: &mut MemoryLedger, id: i64, mode: char) -> (Revision, ClaimStatus) {
+fn submit(ledger: &mut MemoryLedger, id: i64, mode: char) -> (Revision, ClaimStatus) {
     let claim = Claim {
         session: Session::Existing(LeaseId::new(id)),
-        places: vec![place(mode)],
+        targets: vec![target(mode)],
         record: Some(record(id)),
         enqueue: Enqueue::Enqueue { waiting_max: None },
         hold: Bytes::new(),
@@ -76,22 +76,25 @@ fn leave(ledger: &mut MemoryLedger, id: i64) {
 }
 
 #[test]
-fn a_writer_that_lets_readers_in_keeps_place_and_token() {
+fn a_writer_that_lets_readers_in_keeps_position_and_token() {
     let mut ledger = with_leases(5);
-    let (mine, _) = ask(&mut ledger, 1, 'w');
+    let (mine, _) = submit(&mut ledger, 1, 'w');
     for (id, mode) in [(2, 'r'), (3, 'w'), (4, 'r')] {
-        ask(&mut ledger, id, mode);
+        submit(&mut ledger, id, mode);
     }
     assert_eq!(token(down(&mut ledger, 1)), mine);
-    assert_eq!(ask(&mut ledger, 2, 'r').1, ClaimStatus::Granted);
-    assert_eq!(ask(&mut ledger, 3, 'w').1, ClaimStatus::Queued { ahead: 2 });
+    assert_eq!(submit(&mut ledger, 2, 'r').1, ClaimStatus::Granted);
     assert_eq!(
-        ask(&mut ledger, 4, 'r').1,
+        submit(&mut ledger, 3, 'w').1,
+        ClaimStatus::Queued { ahead: 2 }
+    );
+    assert_eq!(
+        submit(&mut ledger, 4, 'r').1,
         ClaimStatus::Queued { ahead: 3 },
         "not past the next writer"
     );
     assert_eq!(
-        ask(&mut ledger, 5, 'r').1,
+        submit(&mut ledger, 5, 'r').1,
         ClaimStatus::Queued { ahead: 4 },
         "the key that admits readers is no place"
     );
@@ -104,31 +107,37 @@ fn a_writer_that_lets_readers_in_keeps_place_and_token() {
         "a waiting writer admits no readers"
     );
     leave(&mut ledger, 1);
-    assert_eq!(ask(&mut ledger, 3, 'w').1, ClaimStatus::Queued { ahead: 1 });
+    assert_eq!(
+        submit(&mut ledger, 3, 'w').1,
+        ClaimStatus::Queued { ahead: 1 }
+    );
     leave(&mut ledger, 2);
-    assert_eq!(ask(&mut ledger, 3, 'w').1, ClaimStatus::Granted);
+    assert_eq!(submit(&mut ledger, 3, 'w').1, ClaimStatus::Granted);
 }
 
 #[test]
 fn a_writer_becomes_exclusive_again_when_no_reader_is_left() {
     let mut ledger = with_leases(3);
-    let (mine, _) = ask(&mut ledger, 1, 'w');
-    ask(&mut ledger, 2, 'r');
+    let (mine, _) = submit(&mut ledger, 1, 'w');
+    submit(&mut ledger, 2, 'r');
     down(&mut ledger, 1);
     assert_eq!(up(&mut ledger, 1), AmendOutcome::NotPossible);
     leave(&mut ledger, 2);
     assert_eq!(token(up(&mut ledger, 1)), mine);
-    assert_eq!(ask(&mut ledger, 3, 'r').1, ClaimStatus::Queued { ahead: 1 });
+    assert_eq!(
+        submit(&mut ledger, 3, 'r').1,
+        ClaimStatus::Queued { ahead: 1 }
+    );
 }
 
 #[test]
 fn a_reader_becomes_a_writer_only_alone_and_with_a_new_token() {
     let mut ledger = with_leases(3);
-    let (old, _) = ask(&mut ledger, 1, 'r');
-    ask(&mut ledger, 2, 'r');
+    let (old, _) = submit(&mut ledger, 1, 'r');
+    submit(&mut ledger, 2, 'r');
     assert_eq!(up(&mut ledger, 1), AmendOutcome::NotPossible);
     leave(&mut ledger, 2);
-    ask(&mut ledger, 3, 'w');
+    submit(&mut ledger, 3, 'w');
     assert_eq!(
         up(&mut ledger, 1),
         AmendOutcome::NotPossible,
@@ -137,10 +146,13 @@ fn a_reader_becomes_a_writer_only_alone_and_with_a_new_token() {
     leave(&mut ledger, 3);
     let new = token(up(&mut ledger, 1));
     assert!(new > old);
-    assert_eq!(ask(&mut ledger, 1, 'w'), (new, ClaimStatus::Granted));
-    assert_eq!(ask(&mut ledger, 2, 'r').1, ClaimStatus::Queued { ahead: 1 });
+    assert_eq!(submit(&mut ledger, 1, 'w'), (new, ClaimStatus::Granted));
+    assert_eq!(
+        submit(&mut ledger, 2, 'r').1,
+        ClaimStatus::Queued { ahead: 1 }
+    );
     leave(&mut ledger, 1);
-    assert_eq!(ask(&mut ledger, 2, 'r').1, ClaimStatus::Granted);
+    assert_eq!(submit(&mut ledger, 2, 'r').1, ClaimStatus::Granted);
 }
 
 #[test]
@@ -150,7 +162,7 @@ fn a_change_needs_the_token_of_the_claim() {
         amend(&mut ledger, 1, Amendment::Meta("{}".into())),
         AmendOutcome::NotHeld
     );
-    let (current, _) = ask(&mut ledger, 1, 'w');
+    let (current, _) = submit(&mut ledger, 1, 'w');
     let stale = Amend {
         record: record(1),
         token: Some(current.next()),

@@ -7,12 +7,12 @@ use crate::config::{
     ControlRollout, EditDraft, Plan, Publish, RolloutAction, Scope, Step, Target, Write,
 };
 use crate::sync::{
-    Arrive, ArriveOutcome, CountDown, Enter, Increment, Join, Nominate, Send, SetLatch, Settle,
-    Take, TakeOutcome, Verdict,
+    Arrive, ArriveOutcome, CountDown, Enter, Increment, Join, Send, SetLatch, Settle, Take,
+    TakeOutcome, Verdict,
 };
 use crate::testing::MemoryLedger;
 use crate::{
-    Campaign, Claim, ClaimOutcome, Enqueue, Notice, Notify, OpenSession, Place, Session,
+    Campaign, Claim, ClaimOutcome, ClaimTarget, Enqueue, Notice, Notify, OpenSession, Session,
     SessionRecord,
 };
 
@@ -162,7 +162,7 @@ fn commands() -> Vec<Command> {
 }
 
 #[test]
-fn a_repeated_request_changes_nothing_and_gets_the_first_answer() {
+fn a_repeated_request_changes_nothing_and_gets_the_first_response() {
     let mut ledger = store();
     for (at, command) in commands().into_iter().enumerate() {
         let name = at.to_string();
@@ -207,10 +207,10 @@ fn an_outcome_of_another_command_belongs_to_another_request() {
     }
     let after = ledger.clone();
     for stored in 0..commands.len() {
-        for (asked, command) in commands
+        for (request, command) in commands
             .iter()
             .enumerate()
-            .filter(|(asked, _)| *asked != stored)
+            .filter(|(request, _)| *request != stored)
         {
             let outcome = apply(
                 &mut ledger,
@@ -219,7 +219,7 @@ fn an_outcome_of_another_command_belongs_to_another_request() {
             assert_eq!(
                 outcome,
                 IdempotentOutcome::Reused,
-                "the outcome of {stored} for {asked}"
+                "the outcome of {stored} for {request}"
             );
         }
     }
@@ -246,7 +246,7 @@ fn an_outcome_of_another_command_belongs_to_another_request() {
 /// A client cannot name the place that it took with a new session, so the repetition has to find
 /// it.
 #[test]
-fn a_place_that_was_taken_with_a_new_session_is_found_again() {
+fn a_position_that_was_taken_with_a_new_session_is_found_again() {
     let open = |lease| {
         let record = Some(SessionRecord {
             key: format!("s/{lease}").into(),
@@ -259,14 +259,14 @@ fn a_place_that_was_taken_with_a_new_session_is_found_again() {
         })
     };
     let claim = |lease, enqueue| {
-        let places = vec![Place::Mutex {
+        let targets = vec![ClaimTarget::Mutex {
             prefix: "m/".into(),
         }];
         let hold = Bytes::new();
         let meta = Bytes::new();
         Command::Claim(Claim {
             session: open(lease),
-            places,
+            targets,
             record: None,
             enqueue,
             hold,
@@ -292,31 +292,25 @@ fn a_place_that_was_taken_with_a_new_session_is_found_again() {
         session: open(lease),
         value: "v".into(),
     };
-    let nominate = |lease| Nominate {
-        prefix: "p/".into(),
-        session: open(lease),
-        value: "{}\n".into(),
-    };
-    let kinds: [(&str, &dyn Fn(i64) -> Command); 5] = [
+    let kinds: [(&str, &dyn Fn(i64) -> Command); 4] = [
         ("m/", &|lease| claim(lease, waits)),
         ("e/", &|lease| Command::Campaign(campaign(lease))),
         ("d/waiters/", &|lease| Command::Enter(enter(lease))),
         ("g/", &|lease| Command::Join(join(lease))),
-        ("p/candidates/", &|lease| Command::Nominate(nominate(lease))),
     ];
-    for (line, command) in kinds {
+    for (wait_queue, command) in kinds {
         let mut ledger = store();
         assert!(matches!(
             apply(&mut ledger, once("a", 1, Some(command(5)))),
             IdempotentOutcome::First(_)
         ));
-        let Ok(is_answered) = was_answered(
+        let Ok(is_completed) = has_stored_response(
             &mut ledger,
             &Command::Idempotent(once("a", 1, Some(command(6)))).encode(),
         );
         assert!(
-            !is_answered,
-            "{line}: a repetition may write, so it needs the locks that it depends on"
+            !is_completed,
+            "{wait_queue}: a repetition may write, so it needs the locks that it depends on"
         );
         // A repetition proposes another lease, which is never granted.
         let found = apply(&mut ledger, once("a", 1, Some(command(6))));
@@ -324,16 +318,16 @@ fn a_place_that_was_taken_with_a_new_session_is_found_again() {
         assert_eq!(
             apply(&mut ledger, once("a", 1, Some(command(7)))),
             found,
-            "{line}"
+            "{wait_queue}"
         );
-        assert_eq!(ledger, before, "{line}");
+        assert_eq!(ledger, before, "{wait_queue}");
         let keys: Vec<Bytes> = ledger
-            .range(&KeyRange::prefix(line.into()))
+            .range(&KeyRange::prefix(wait_queue.into()))
             .map(|kv| kv.key.clone())
             .collect();
         assert_eq!(
             keys,
-            [format!("{line}5")],
+            [format!("{wait_queue}5")],
             "one place, that of the session that was opened"
         );
         assert_eq!(
@@ -343,9 +337,9 @@ fn a_place_that_was_taken_with_a_new_session_is_found_again() {
         ledger.revoke(LeaseId::new(5));
         apply(&mut ledger, once("a", 1, Some(command(9))));
         assert_eq!(
-            ledger.range(&KeyRange::prefix(line.into())).count(),
+            ledger.range(&KeyRange::prefix(wait_queue.into())).count(),
             0,
-            "{line}: a repetition does not take the place again"
+            "{wait_queue}: a repetition does not take the place again"
         );
     }
     let mut ledger = store();
@@ -441,7 +435,7 @@ fn a_refusal_is_not_kept() {
 }
 
 #[test]
-fn answers_go_with_their_lease() {
+fn responses_go_with_their_lease() {
     let mut ledger = store();
     apply(&mut ledger, once("a", 1, Some(increment(9))));
     apply(&mut ledger, once("b", 1, Some(increment(9))));
@@ -455,10 +449,10 @@ fn answers_go_with_their_lease() {
 
 /// A repeated request returns the same message while its loan lasts, and no message afterwards.
 #[test]
-fn a_message_is_returned_again_only_while_its_loan_lasts() {
+fn a_message_is_returned_again_only_while_its_delivery_lasts() {
     let mut ledger = store();
     apply(&mut ledger, once("send", 1, Some(send(None))));
-    let loan = |lease| {
+    let delivery = |lease| {
         Session::New(OpenSession {
             lease: LeaseId::new(lease),
             ttl: 10,
@@ -466,11 +460,12 @@ fn a_message_is_returned_again_only_while_its_loan_lasts() {
         })
     };
     // A repetition proposes another lease, which is never granted.
-    let IdempotentOutcome::First(first) = apply(&mut ledger, once("take", 1, Some(take(loan(5)))))
+    let IdempotentOutcome::First(first) =
+        apply(&mut ledger, once("take", 1, Some(take(delivery(5)))))
     else {
         panic!("first")
     };
-    let again = apply(&mut ledger, once("take", 1, Some(take(loan(6)))));
+    let again = apply(&mut ledger, once("take", 1, Some(take(delivery(6)))));
     assert_eq!(
         again,
         IdempotentOutcome::Before {
@@ -491,7 +486,7 @@ fn a_message_is_returned_again_only_while_its_loan_lasts() {
     };
     ledger.apply(&Command::Settle(settle));
     let over = Outcome::Take(TakeOutcome::Over);
-    let again = apply(&mut ledger, once("take", 1, Some(take(loan(7)))));
+    let again = apply(&mut ledger, once("take", 1, Some(take(delivery(7)))));
     assert_eq!(
         again,
         IdempotentOutcome::Before {
@@ -502,7 +497,7 @@ fn a_message_is_returned_again_only_while_its_loan_lasts() {
 }
 
 #[test]
-fn there_are_only_so_many_answers() {
+fn there_are_only_so_many_responses() {
     let mut ledger = store();
     ledger.put_all([(format!("{RECORDS}oldest").into(), "".into(), LeaseId::NONE)]);
     let others = (1..RECORDS_MAX).map(|at| {

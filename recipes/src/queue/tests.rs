@@ -84,9 +84,9 @@ proptest! {
                     set.remove(&(revision(at), vec![key]));
                 }
                 Step::RemoveNth(n) => {
-                    if let Some(place) = set.iter().nth(n % set.len().max(1)).cloned() {
-                        queue.remove(place.0, &place.1);
-                        set.remove(&place);
+                    if let Some(position) = set.iter().nth(n % set.len().max(1)).cloned() {
+                        queue.remove(position.0, &position.1);
+                        set.remove(&position);
                     }
                 }
                 Step::Append(count) => for _ in 0..count {
@@ -101,9 +101,9 @@ proptest! {
             prop_assert_eq!(queue.head(), queue.iter().next());
             prop_assert_eq!(queue.is_empty(), set.is_empty());
             for at in [0, 20, 1000, newest / 2, newest, newest + 1] {
-                let place = (revision(at), b"k".to_vec());
-                prop_assert_eq!(queue.contains(place.0, &place.1), set.contains(&place));
-                prop_assert_eq!(queue.ahead_of(place.0, &place.1), set.range(..place).count());
+                let position = (revision(at), b"k".to_vec());
+                prop_assert_eq!(queue.contains(position.0, &position.1), set.contains(&position));
+                prop_assert_eq!(queue.ahead_of(position.0, &position.1), set.range(..position).count());
             }
         }
     }
@@ -237,7 +237,6 @@ fn a_queue_is_built_from_contenders_in_any_order() {
         create_revision: revision(at % 7),
         key: format!("{at}").into(),
         weight: 2,
-        priority: None,
     };
     let queue = Queue::from((0..3 * BLOCK + 1).map(of).collect::<Vec<_>>());
     check(&queue);

@@ -4,7 +4,6 @@ mod barriers;
 mod counters;
 mod groups;
 mod latches;
-mod priority_elections;
 mod queues;
 mod schedules;
 
@@ -99,7 +98,6 @@ fn command() -> impl Strategy<Value = Command> {
         counters::commands(),
         groups::commands(),
         latches::commands(),
-        priority_elections::commands(),
         queues::commands(),
         schedules::commands(),
     ]

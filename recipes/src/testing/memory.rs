@@ -10,7 +10,6 @@ use std::convert::Infallible;
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, LeaseId, Revision};
 
-use crate::sync::{candidates_for, leadership, successor};
 use crate::{Command, Ledger, Outcome, Queue, Recipe, apply};
 
 /// Keys and leases in memory. Two stores are equal when their replicated parts are.
@@ -99,8 +98,7 @@ impl MemoryLedger {
         is_free
     }
 
-    /// Ends a lease. Its keys are deleted in one revision, except a leadership that has a
-    /// successor.
+    /// Ends a lease. Its keys are deleted in one revision.
     pub fn revoke(&mut self, lease: LeaseId) {
         if self.leases.remove(&lease).is_none() {
             return;
@@ -111,17 +109,8 @@ impl MemoryLedger {
             .filter(|kv| kv.lease == lease)
             .map(|kv| kv.key.clone())
             .collect();
-        let next_leader = |key: &Bytes| {
-            let folder = candidates_for(key)?;
-            let Ok(line) = self.contenders(&folder);
-            successor(line, &folder, |other| other != lease)
-        };
-        let next: Vec<Option<LeaseId>> = ended.iter().map(next_leader).collect();
-        for (key, next) in ended.into_iter().zip(next) {
-            let Ok(()) = match next {
-                Some(successor) => self.put(key, leadership(successor, 0), successor),
-                None => self.delete(&key),
-            };
+        for key in ended {
+            let Ok(()) = self.delete(&key);
         }
         self.commit();
     }

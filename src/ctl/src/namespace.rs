@@ -10,10 +10,7 @@ use serde_json::json;
 use crate::exit::Exit;
 
 /// Name of the flag.
-const FLAG: &str = "ns";
-
-/// Value of the flag for etcdctl's layout: the name of a lock is the prefix of its keys.
-const VERBATIM: &str = "-";
+pub(crate) const FLAG: &str = "ns";
 
 /// Maximum length of a namespace in bytes.
 const NAMESPACE_BYTES_MAX: usize = 63;
@@ -35,7 +32,7 @@ impl Namespace {
             .default_value("default")
             .value_parser(Self::parse)
             .global(true)
-            .help("Namespace; with -, the name of a lock or an election is the prefix of its keys, as in etcdctl")
+            .help("Namespace of the resource")
     }
 
     /// Returns the value of the flag, if the command has the flag.
@@ -51,9 +48,7 @@ impl Namespace {
     fn parse(text: &str) -> Result<Self, String> {
         let is_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
         let starts_well = text.starts_with(|first: char| first.is_ascii_alphanumeric());
-        if text == VERBATIM
-            || starts_well && text.len() <= NAMESPACE_BYTES_MAX && text.bytes().all(is_word)
-        {
+        if starts_well && text.len() <= NAMESPACE_BYTES_MAX && text.bytes().all(is_word) {
             return Ok(Self(text.to_owned()));
         }
         Err(format!(
@@ -83,12 +78,9 @@ impl Namespace {
                 "a name has 1 to {NAME_BYTES_MAX} bytes, no control characters, and is neither '.' nor '..'"
             )));
         }
-        if self.0 == VERBATIM {
-            return Ok(name.to_owned());
-        }
         if name.starts_with('/') {
             return Err(Exit::bad_args(format!(
-                "a name does not begin with \"/\"; for the one that etcdctl calls {name}, add: --ns -"
+                "a name does not begin with \"/\"; for the one that etcdctl calls {name}, add: --raw"
             )));
         }
         Ok(format!(

@@ -120,7 +120,7 @@ impl Grant {
     }
 
     /// The same rights, for a token of this issuer. `namespaces` names all namespaces in which the
-    /// token has rights, and its prefixes in `-`.
+    /// token has rights, and its raw key prefixes.
     #[must_use]
     pub fn of_tenant(self, issuer: &str, namespaces: &str) -> Self {
         let tenant = format!("\0{issuer}#{namespaces}");

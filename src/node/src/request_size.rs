@@ -48,9 +48,9 @@ const OBSTRUCTING_GARBAGE: i64 = GARBAGE_MAX / 4;
 /// Size in KiB of a range whose read is large. Such reads take turns.
 pub(crate) const LARGE_KIB: i64 = 32 * 1024;
 
-/// Maximum memory of the answer to a range in bytes, for users other than root. Root may read as
+/// Maximum memory of the response to a range in bytes, for users other than root. Root may read as
 /// much as with etcd.
-pub(crate) const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Maximum [steps](SEARCHES) of a transaction of a user other than root, as a multiple of
 /// `--max-txn-ops`.
@@ -226,8 +226,7 @@ fn bytes_of(command: &Command) -> u64 {
     }
 }
 
-/// Size of the end of a lease. The end of a small lease is larger if it chooses among many
-/// candidates or claims.
+/// Size of the end of a lease. The end of a small lease is larger if it examines many claims.
 pub(crate) fn size_of_end(reader: &Reader, id: LeaseId) -> i64 {
     let size = reader.size_on_lease(id).weight();
     if size < LONG {
@@ -295,8 +294,8 @@ fn own_garbage(reader: &Reader, identity: &Identity) -> i64 {
     reader.auth().present_rights(identity).map_or(0, measure)
 }
 
-/// Approximate size of the answer to a range.
-pub(crate) fn answer_kib(reader: &Reader, range: &RangeRequest) -> i64 {
+/// Approximate size of the response to a range.
+pub(crate) fn response_kib(reader: &Reader, range: &RangeRequest) -> i64 {
     let data = within(reader, &range.range);
     if range.count_only || range.keys_only {
         0

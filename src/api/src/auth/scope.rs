@@ -23,7 +23,7 @@ use crate::auth::callers::Callers;
 pub enum ScopeKind {
     /// Locks with one holder, read-write locks, and sets of locks.
     Locks,
-    /// Elections of both kinds.
+    /// Elections.
     Elections,
     /// All other coordination recipes.
     Sync,
@@ -122,7 +122,7 @@ impl ScopeKind {
     pub const fn of(kind: ResourceKind) -> Self {
         match kind {
             ResourceKind::Locks | ResourceKind::RwLocks | ResourceKind::LockSets => Self::Locks,
-            ResourceKind::Elections | ResourceKind::PriorityElections => Self::Elections,
+            ResourceKind::Elections => Self::Elections,
             _ => Self::Sync,
         }
     }
@@ -146,9 +146,6 @@ impl ScopeKind {
             escape(name)
         };
         let mut keys = Vec::new();
-        if namespace.is_verbatim() && self != Self::Config {
-            keys.push(name.to_owned());
-        }
         for folder in folders {
             keys.push(format!("/{ns}/{folder}/{escaped}"));
             keys.push(format!("/{ns}/_meta/{folder}/{escaped}"));

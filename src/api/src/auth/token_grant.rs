@@ -3,7 +3,8 @@
 //!
 //! ```text
 //! scope   "locks:acquire config:read"
-//! coord   [{"ns": "payments", "kinds": ["locks"], "prefix": "orders.", "verbs": ["acquire"]}]
+//! coord   [{"ns": "payments", "kinds": ["locks"], "prefix": "orders.", "verbs": ["acquire"]},
+//!          {"keys": "/my/app/"}]
 //! ```
 //!
 //! A token is compiled once to rights on key ranges, which travel with each of its commands. The
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use issuers::{AccessToken, Place, Refusal, Settings};
+use jwt::issuers::{AccessToken, KeyScope, Refusal, Settings};
 use model::{Grant, Identity, Right, RightSet};
 use recipes::names::Namespace;
 use tokio::time::Instant;
@@ -43,42 +44,38 @@ impl TokenGrant {
     /// command.
     pub(crate) fn of(token: AccessToken, issuer: &Settings) -> Result<Self, Refusal> {
         let is_bounded = !issuer.namespaces.is_empty();
-        let own = || {
-            issuer
-                .namespaces
-                .first()
-                .cloned()
-                .unwrap_or_else(|| Namespace::default().as_str().to_owned())
-        };
-        let places = token.places.clone().unwrap_or_else(|| {
-            vec![Place {
-                ns: own(),
-                kinds: None,
-                prefix: None,
-                verbs: None,
-            }]
-        });
+        let default = [default_key_scope(issuer)];
+        let key_scopes = token.key_scopes.as_deref().unwrap_or(&default);
         let mut parts = Vec::new();
         let mut home = None;
+        // The namespaces and raw prefixes with rights. Together they identify the tenant.
         let mut reached = BTreeSet::new();
-        for place in &places {
-            let namespace = Namespace::parse(&place.ns).map_err(|_| Refusal::Claims)?;
-            if is_bounded && !issuer.namespaces.contains(&place.ns) {
-                continue;
+        for key_scope in key_scopes {
+            let (target, granted) = match key_scope {
+                KeyScope::Namespace { ns, prefix, .. } => {
+                    let namespace = Namespace::parse(ns).map_err(|_| Refusal::Claims)?;
+                    if is_bounded && !issuer.namespaces.contains(ns) {
+                        continue;
+                    }
+                    let granted = in_namespace(&token.scopes, key_scope, &namespace, prefix);
+                    home.get_or_insert(namespace);
+                    (("ns", ns), granted)
+                }
+                // An empty prefix would allow all keys.
+                KeyScope::Keys { keys, .. } if !issuer.raw_keys || keys.is_empty() => continue,
+                KeyScope::Keys { keys, .. } => {
+                    (("keys", keys), on_keys(&token.scopes, key_scope, keys))
+                }
+            };
+            if !granted.is_empty() {
+                reached.insert(target);
             }
-            let earlier_parts = parts.len();
-            add(&mut parts, &token.scopes, place, &namespace);
-            // In the namespace `-`, only prefixes separate tenants.
-            let prefix = place.prefix.as_deref().filter(|_| namespace.is_verbatim());
-            if parts.len() > earlier_parts {
-                reached.insert((place.ns.as_str(), prefix.unwrap_or_default()));
-            }
-            home.get_or_insert(namespace);
+            parts.extend(granted);
         }
         // An issuer that is limited to some namespaces cannot grant access to others. A token with
         // places is limited to those.
         let is_everything =
-            !is_bounded && token.places.is_none() && allows_everything(&token.scopes);
+            !is_bounded && token.key_scopes.is_none() && allows_everything(&token.scopes);
         let grant = if is_everything {
             Some(Grant::everything())
         } else {
@@ -120,55 +117,77 @@ fn allows_everything(scopes: &[String]) -> bool {
     scopes.iter().any(|scope| scope == EVERYTHING)
 }
 
-/// Adds the rights of the scopes in a place.
-fn add(
-    parts: &mut Vec<(RightSet, Bytes)>,
+/// The place of a token without the claim `coord`.
+fn default_key_scope(issuer: &Settings) -> KeyScope {
+    let first = issuer.namespaces.first().cloned();
+    KeyScope::Namespace {
+        ns: first.unwrap_or_else(|| Namespace::default().as_str().to_owned()),
+        prefix: String::new(),
+        kinds: None,
+        verbs: None,
+    }
+}
+
+/// The rights that both the scopes and the place allow, for each kind that has any.
+fn rights_by_kind(scopes: &[String], key_scope: &KeyScope) -> Vec<(ScopeKind, RightSet)> {
+    let (KeyScope::Namespace { kinds, verbs, .. } | KeyScope::Keys { kinds, verbs, .. }) =
+        key_scope;
+    let mut allowed = Vec::new();
+    for kind in ScopeKind::ALL {
+        let is_listed = kinds
+            .as_ref()
+            .is_none_or(|names| names.iter().any(|name| name == kind.name()));
+        let mut rights = kind.rights_of(scopes);
+        if let Some(verbs) = verbs {
+            let of_verbs = verbs.iter().filter_map(|verb| kind.rights(verb));
+            rights = rights.common(of_verbs.fold(RightSet::default(), RightSet::and));
+        }
+        if is_listed && rights != RightSet::default() {
+            allowed.push((kind, rights));
+        }
+    }
+    allowed
+}
+
+/// The rights to the raw keys with a prefix. Configurations exist only in namespaces, so their
+/// scopes give none.
+fn on_keys(scopes: &[String], key_scope: &KeyScope, prefix: &str) -> Vec<(RightSet, Bytes)> {
+    rights_by_kind(scopes, key_scope)
+        .into_iter()
+        .filter(|(kind, _)| *kind != ScopeKind::Config)
+        .map(|(_, rights)| (rights, Bytes::from(prefix.to_owned())))
+        .collect()
+}
+
+/// The rights to the resources of a namespace whose names begin with `name`.
+fn in_namespace(
     scopes: &[String],
-    place: &Place,
+    key_scope: &KeyScope,
     namespace: &Namespace,
-) {
-    let name = place.prefix.as_deref().unwrap_or_default();
-    // In namespace `-` a name is the prefix of etcd keys. An empty one would allow all keys.
-    if namespace.is_verbatim() && name.is_empty() {
-        return;
+    name: &str,
+) -> Vec<(RightSet, Bytes)> {
+    let is_unlimited = matches!(
+        key_scope,
+        KeyScope::Namespace {
+            kinds: None,
+            verbs: None,
+            ..
+        }
+    );
+    if is_unlimited && name.is_empty() && allows_everything(scopes) {
+        return vec![(EVERY_RIGHT, namespace.keys())];
     }
-    let is_whole = place.kinds.is_none() && name.is_empty() && place.verbs.is_none();
-    if is_whole && allows_everything(scopes) {
-        parts.push((EVERY_RIGHT, namespace.keys()));
-        return;
-    }
+    let mut parts = Vec::new();
     let mut all = RightSet::default();
     let mut is_admin = false;
-    for scope_kind in ScopeKind::ALL {
-        if place
-            .kinds
-            .as_ref()
-            .is_some_and(|kinds| !kinds.iter().any(|kind| kind == scope_kind.name()))
-        {
-            continue;
-        }
-        let mut rights = scope_kind.rights_of(scopes);
-        if let Some(verbs) = &place.verbs {
-            let here = verbs
-                .iter()
-                .filter_map(|verb| scope_kind.rights(verb))
-                .fold(RightSet::default(), RightSet::and);
-            rights = rights.common(here);
-        }
-        if rights != RightSet::default() {
-            parts.extend(
-                scope_kind
-                    .keys(namespace, name)
-                    .into_iter()
-                    .map(|keys| (rights, keys)),
-            );
-            all = all.and(rights);
-            is_admin |= rights.has(Right::TakePart) && rights.has(Right::Write);
-        }
+    for (kind, rights) in rights_by_kind(scopes, key_scope) {
+        let prefixes = kind.keys(namespace, name);
+        parts.extend(prefixes.into_iter().map(|prefix| (rights, prefix)));
+        all = all.and(rights);
+        is_admin |= rights.has(Right::TakePart) && rights.has(Right::Write);
     }
-    // Sessions of namespace `-` have no prefix that could separate its tenants.
-    if all == RightSet::default() || namespace.is_verbatim() {
-        return;
+    if parts.is_empty() {
+        return parts;
     }
     // A client with any right beyond reading may use its own sessions. Only one that may break all
     // claims of a kind may end sessions of others. Notices need no right: recipes write them, and
@@ -181,6 +200,7 @@ fn add(
         for_sessions = for_sessions.and(RightSet::of(&[Right::Write]));
     }
     parts.push((for_sessions, namespace.session_records()));
+    parts
 }
 
 #[cfg(test)]

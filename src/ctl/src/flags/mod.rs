@@ -10,8 +10,8 @@ use clap::builder::BoolishValueParser;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use model::go_duration;
 
-use crate::duration;
 use crate::namespace::Namespace;
 
 mod access;
@@ -32,7 +32,7 @@ pub(crate) use positional::Positional;
 pub(crate) use recipes::{Config, Follow, Queue, Recipe, Release, Schedule, Session, Take};
 
 use positional::named;
-use recipes::EXIT_CODES_BESIDE_A_COMMAND;
+use recipes::EXIT_CODES_WITH_COMMAND;
 
 /// Name of the program under which it has only the commands of etcdctl.
 pub const ETCDCTL: &str = "etcdctl";
@@ -57,20 +57,24 @@ pub(crate) struct Ctl {
     #[arg(skip)]
     pub(crate) namespace: Option<Namespace>,
     #[arg(skip)]
-    pub(crate) turn: Turn,
+    pub(crate) claim_flags: ClaimFlags,
 }
 
 // Flags of `lock` and `elect` that etcdctl does not have. clap would take a doc comment here for
 // the description of the two commands.
 #[derive(Clone, Debug, Default, Args)]
-pub(crate) struct Turn {
+pub(crate) struct ClaimFlags {
     /// Longest wait; 0s tries once. If another client still holds the lock or leads, the exit code
     /// is 124
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    #[arg(long, value_name = "DURATION", value_parser = go_duration)]
     pub(crate) wait: Option<Duration>,
     /// Name of this client, which others see in "quorate list" [default: the host name]
     #[arg(long, value_name = "NAME")]
     pub(crate) client: Option<String>,
+    /// Takes the name as a prefix of keys, as etcdctl does: without a namespace and a session
+    /// record
+    #[arg(long, conflicts_with = "client")]
+    pub(crate) raw: bool,
 }
 
 /// Flags of all commands.
@@ -115,16 +119,16 @@ pub(crate) struct Global {
     )]
     pub(crate) insecure_discovery: bool,
     /// Timeout of a connection attempt
-    #[arg(long, global = true, env = "ETCDCTL_DIAL_TIMEOUT", default_value = "2s", value_parser = duration::parse)]
+    #[arg(long, global = true, env = "ETCDCTL_DIAL_TIMEOUT", default_value = "2s", value_parser = go_duration)]
     pub(crate) dial_timeout: Duration,
     /// Timeout of short commands
-    #[arg(long, global = true, env = "ETCDCTL_COMMAND_TIMEOUT", default_value = "5s", value_parser = duration::parse)]
+    #[arg(long, global = true, env = "ETCDCTL_COMMAND_TIMEOUT", default_value = "5s", value_parser = go_duration)]
     pub(crate) command_timeout: Duration,
-    /// Idle time after which the connection is pinged; less than 10s counts as 10s
-    #[arg(long, global = true, env = "ETCDCTL_KEEPALIVE_TIME", default_value = "2s", value_parser = duration::parse)]
+    /// Idle time after which the connection is pinged; less than 10s counts as 10s. 0: no pings
+    #[arg(long, global = true, env = "ETCDCTL_KEEPALIVE_TIME", default_value = "2s", value_parser = go_duration)]
     pub(crate) keepalive_time: Duration,
-    /// Timeout of this ping
-    #[arg(long, global = true, env = "ETCDCTL_KEEPALIVE_TIMEOUT", default_value = "6s", value_parser = duration::parse)]
+    /// Timeout of this ping. 0: 20s
+    #[arg(long, global = true, env = "ETCDCTL_KEEPALIVE_TIMEOUT", default_value = "6s", value_parser = go_duration)]
     pub(crate) keepalive_timeout: Duration,
     /// Maximum size of a request, in bytes. 0: 2 MiB
     #[arg(
@@ -268,12 +272,12 @@ pub fn commands(name: &str) -> clap::Command {
             .value_parser(FORMATS)
             .hide_possible_values(true)
     };
-    let with_turn = |command: clap::Command| {
-        Turn::augment_args(command).after_help(EXIT_CODES_BESIDE_A_COMMAND)
+    let with_claim_flags = |command: clap::Command| {
+        ClaimFlags::augment_args(command).after_help(EXIT_CODES_WITH_COMMAND)
     };
     let all = Ctl::command()
-        .mut_subcommand("lock", with_turn)
-        .mut_subcommand("elect", Turn::augment_args);
+        .mut_subcommand("lock", with_claim_flags)
+        .mut_subcommand("elect", ClaimFlags::augment_args);
     let all = Recipe::augment_subcommands(all).mut_arg("write_out", own_format);
     // The client packages read the last variable of each row. It counts here if none of etcdctl's
     // variables in the row is set.
@@ -314,11 +318,20 @@ impl Ctl {
             _ => {}
         }
         let namespace = Namespace::given(matches);
-        let turn = match matches.subcommand() {
+        let claim_flags = match matches.subcommand() {
             Some(("lock" | "elect", flags)) if namespace.is_some() => {
-                Turn::from_arg_matches(flags)?
+                // clap's own check would also refuse a namespace in the environment.
+                let has_namespace =
+                    flags.value_source(crate::namespace::FLAG) == Some(ValueSource::CommandLine);
+                if has_namespace && flags.get_flag("raw") {
+                    return Err(clap::Error::raw(
+                        clap::error::ErrorKind::ArgumentConflict,
+                        "the argument '--raw' cannot be used with '--ns'",
+                    ));
+                }
+                ClaimFlags::from_arg_matches(flags)?
             }
-            _ => Turn::default(),
+            _ => ClaimFlags::default(),
         };
         let command = if matches
             .subcommand_name()
@@ -332,7 +345,7 @@ impl Ctl {
             global,
             command,
             namespace,
-            turn,
+            claim_flags,
         })
     }
 

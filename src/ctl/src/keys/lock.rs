@@ -1,8 +1,8 @@
 //! Commands `lock` and `elect`. Both write claims in etcd's key layout, so they also exclude
 //! clients of etcd's lock API.
 //!
-//! `namespace.rs` maps the name of a lock or an election to the prefix of its keys. For etcdctl,
-//! the name itself is the prefix.
+//! `namespace.rs` maps the name of a lock or an election to the prefix of its keys. For etcdctl and
+//! with `--raw`, the name itself is the prefix.
 
 use std::io::{IsTerminal, stderr};
 use std::time::Duration;
@@ -20,12 +20,13 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Elect, Lock};
 use crate::interrupts::Interrupts;
+use crate::namespace::Namespace;
 
 /// TTL of a candidacy in seconds. If its process is killed, the candidacy ends after this time.
 const ELECTION_TTL_SECS: i64 = 60;
 
 /// Minimum wait for a lock: the request that reads the queue needs time, also with `--wait=0s`.
-const ONE_LOOK: Duration = Duration::from_secs(1);
+const WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// Maximum wait for the release of a claim before the program ends.
 const RELEASE_WAIT: Duration = Duration::from_secs(3);
@@ -55,7 +56,7 @@ pub(crate) async fn lock(context: &Context, flags: &Lock) -> Result<(), Exit> {
         }
         Some(command) => run(context, command, &claim, &mut session, &mut interrupts).await,
     };
-    give_back(claim, session).await;
+    release(claim, session).await;
     held
 }
 
@@ -67,10 +68,22 @@ fn explain_list(context: &Context, kind: &str, name: &str) {
     }
 }
 
+/// Returns the namespace of the lock or the election; `None` if its name is a raw prefix.
+fn namespace(context: &Context) -> Option<&Namespace> {
+    context
+        .namespace
+        .as_ref()
+        .filter(|_| !context.claim_flags.raw)
+}
+
 /// Returns the prefix of the keys of a lock or an election, without `/SESSION`.
 fn etcd_name(context: &Context, folder: &str, name: &str) -> Result<String, Exit> {
-    match &context.namespace {
+    match namespace(context) {
         Some(namespace) => namespace.etcd_name(folder, name),
+        // An unset variable in a script would otherwise wait for all keys below `/`.
+        None if context.claim_flags.raw && name.is_empty() => {
+            Err(Exit::bad_args("the prefix is empty"))
+        }
         None => Ok(name.to_owned()),
     }
 }
@@ -85,8 +98,8 @@ async fn join(
     value: &str,
 ) -> Result<(Session, Claim), Exit> {
     let session = Session::new(&context.client, ttl_secs).await?;
-    if let Some(namespace) = &context.namespace {
-        let client = context.turn.client.clone().unwrap_or_else(host_name);
+    if let Some(namespace) = namespace(context) {
+        let client = context.claim_flags.client.clone().unwrap_or_else(host_name);
         match context
             .client
             .put(namespace.session_record(session.lease(), &client))
@@ -94,7 +107,7 @@ async fn join(
         {
             // A user without permission for the record can still hold the lock, without a name.
             Ok(_)
-            | Err(Error::Answer {
+            | Err(Error::Status {
                 code: Code::PermissionDenied,
                 ..
             }) => {}
@@ -129,9 +142,9 @@ fn refused(context: &Context, right: &str, scope: &str, prefix: &str, error: Err
 /// signal, returns etcdctl's error.
 async fn wait(context: &Context, claim: &Claim, interrupts: &mut Interrupts) -> Result<i64, Exit> {
     let longest = context
-        .turn
+        .claim_flags
         .wait
-        .map_or(Duration::MAX, |wait| wait.max(ONE_LOOK));
+        .map_or(Duration::MAX, |wait| wait.max(WAIT_MIN));
     tokio::select! {
         header = claim.wait() => Ok(header?.revision),
         _ = interrupts.next() => Err(Exit::failed("context canceled")),
@@ -163,7 +176,7 @@ async fn hold(
     };
     tokio::select! {
         result = holding => result,
-        (error, _) = session.runs_out() => Err(lost(context, &error)),
+        (error, _) = session.expiring() => Err(lost(context, &error)),
         () = claim.broken() => Err(lost(context, &Error::ClaimLost)),
     }
 }
@@ -201,7 +214,7 @@ async fn run(
     )?;
     let (error, free_in) = tokio::select! {
         ended = running.wait() => return ended,
-        (error, expires) = session.runs_out() => (error, expires.saturating_duration_since(Instant::now())),
+        (error, expires) = session.expiring() => (error, expires.saturating_duration_since(Instant::now())),
         () = claim.broken() => (Error::ClaimLost, Duration::MAX),
     };
     running.stop(free_in).await;
@@ -235,7 +248,7 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
     let (mut session, claim) =
         join(context, ELECTION_TTL_SECS, "elections", &prefix, proposal).await?;
     let led = hold(context, &claim, &mut session, &mut interrupts, "no leader").await;
-    give_back(claim, session).await;
+    release(claim, session).await;
     led
 }
 
@@ -307,7 +320,7 @@ fn lost(context: &Context, error: &Error) -> Exit {
 
 /// Deletes the claim and ends the session. If that fails, the next client in the queue waits until
 /// the lease expires.
-async fn give_back(claim: Claim, session: Session) {
+async fn release(claim: Claim, session: Session) {
     let release = async {
         let _ = claim.leave().await;
         let _ = session.end().await;

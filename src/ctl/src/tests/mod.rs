@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use etcd_client::pb::compare::{CompareResult, CompareTarget, TargetUnion};
 
+use crate::connect;
 use crate::exit::Exit;
 use crate::flags::{Command, Ctl, ETCDCTL, User, commands, parsed, with_command_first};
 use crate::keys::txn::compare;
@@ -19,7 +20,6 @@ use crate::number::{signed, unsigned};
 use crate::shell_words::{split, unquote};
 use crate::show::Table;
 use crate::show::go_format::{quoted, size};
-use crate::{connect, duration};
 
 #[test]
 fn lines_are_split_as_shells_and_go_do() {
@@ -103,13 +103,20 @@ fn numbers_have_go_s_errors() {
 }
 
 #[test]
-fn durations_have_units() {
-    assert_eq!(duration::parse("1m30s"), Ok(Duration::from_secs(90)));
-    assert_eq!(duration::parse("1.5s"), Ok(Duration::from_millis(1500)));
-    assert_eq!(duration::parse("250ms"), Ok(Duration::from_millis(250)));
-    for wrong in ["", "5", "5x", "s", "-1s", "1e30h"] {
-        assert!(duration::parse(wrong).is_err(), "{wrong}");
-    }
+fn keepalive_flags_mean_the_same_as_in_etcdctl() {
+    let config = |flag: &str| {
+        let ctl = ctl(&format!("etcdctl get k {flag}"));
+        connect::config(&ctl.global, &ctl.command).unwrap()
+    };
+    assert_eq!(config("--keepalive-time=0").keep_alive_time, None);
+    assert_eq!(
+        config("--keepalive-time=1m30s").keep_alive_time,
+        Some(Duration::from_secs(90))
+    );
+    assert_eq!(
+        config("--keepalive-timeout=0").keep_alive_timeout,
+        Duration::from_secs(20)
+    );
 }
 
 #[test]
@@ -225,7 +232,6 @@ fn a_lock_has_the_keys_that_it_has_over_rest() {
             "quorate lock --ns payments a/b%",
             "/payments/locks/a%2Fb%25",
         ),
-        ("quorate lock --ns - /my/app", "/my/app"),
     ] {
         assert_eq!(lock(words).as_deref(), Ok(key), "{words}");
     }
@@ -234,8 +240,8 @@ fn a_lock_has_the_keys_that_it_has_over_rest() {
         Err(128),
         "etcdctl means another lock"
     );
-    assert_eq!(lock("quorate lock --ns - .."), Err(128));
-    for namespace in ["a/b", "_a", "--", "ü"] {
+    assert_eq!(lock("quorate lock .."), Err(128));
+    for namespace in ["a/b", "_a", "-", "--", "ü"] {
         assert_eq!(
             lock(&format!("quorate lock --ns={namespace} a")),
             Err(1),
@@ -359,7 +365,7 @@ fn the_exit_codes_of_a_program_differ_from_those_of_quorate() {
         assert_eq!(ctl(line).passes_on_exit_code(), passes_on, "{line}");
     }
     let code_of = |status| {
-        Exit::of_status(ExitStatus::from_raw(status)).map_err(|exit| exit.beside_a_program().code)
+        Exit::of_status(ExitStatus::from_raw(status)).map_err(|exit| exit.with_child_process().code)
     };
     assert_eq!(
         [0, 7 << 8, 9].map(code_of),
@@ -373,7 +379,7 @@ fn the_exit_codes_of_a_program_differ_from_those_of_quorate() {
         Exit::bad_args(""),
     ];
     assert_eq!(
-        own.map(|exit| exit.beside_a_program().code),
+        own.map(|exit| exit.with_child_process().code),
         [124, 125, 125, 128]
     );
 }

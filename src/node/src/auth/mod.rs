@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::beside_other_tasks;
+use consensus::block_in_place;
 use model::{
     AuthCommand, Command, Identity, KeyRange, LeaseId, Permission, ROOT, Rejection, Revision,
     Right, Rights,
@@ -243,7 +243,7 @@ impl AccessControl<'_> {
 
     /// Whether only the time of an access token is over. Its subject has lost no right, and may
     /// come back with the next token.
-    pub(crate) fn has_merely_expired(self, identity: &Identity) -> bool {
+    pub(crate) fn has_only_expired(self, identity: &Identity) -> bool {
         self.has_expired(identity) && !Self::is_withdrawn(identity)
     }
 
@@ -308,17 +308,16 @@ impl AccessControl<'_> {
                     .is_some_and(|info| info.owner.is_empty() || identity.owns(&info.owner))
             };
             let checked = reader
-                .look_at_lease_keys(id, of_keys)
+                .with_lease_keys(id, of_keys)
                 .flatten()
                 .or_else(|| is_own().then_some(Ok(())));
             checked.map(|checked| checked.map(|()| id))
         };
-        beside_other_tasks(|| leases.list().into_iter().filter_map(may_list).collect())
+        block_in_place(|| leases.list().into_iter().filter_map(may_list).collect())
     }
 
     /// Refuses to renew a lease of the cluster, or one that the caller may not end. The caller
-    /// needs no right to the notices of a session or to the leaderships of its candidacies, because
-    /// other clients attach them.
+    /// needs no right to the notices of a session, because other clients attach them.
     ///
     /// # Errors
     ///
@@ -370,7 +369,7 @@ impl AccessControl<'_> {
         // checks.
         let is_large = reader.size_on_lease(lease).weight() > DataSize::SMALL_LEASE_WEIGHT_MAX;
         if is_large {
-            beside_other_tasks(permit)
+            block_in_place(permit)
         } else {
             permit()
         }
@@ -387,8 +386,8 @@ impl AccessControl<'_> {
         self.is_enabled().then(|| self.current())
     }
 
-    /// Checks a password and creates a token. For an unknown user, the answer and its duration are
-    /// those of a wrong password.
+    /// Checks a password and creates a token. For an unknown user, the response and its duration
+    /// are those of a wrong password.
     ///
     /// # Errors
     ///
@@ -450,7 +449,7 @@ impl AccessControl<'_> {
                 Ok((self.handle.revision(), token))
             }
             Tokens::Simple(_) => {
-                let letters = simple_tokens::letters();
+                let letters = simple_tokens::random_letters();
                 let token = simple_tokens::digest(&letters);
                 let grant = AuthCommand::GrantToken {
                     user: user.to_owned(),

@@ -1,5 +1,5 @@
-//! Guard of a new claim until its client has the answer: if the request is dropped before that, the
-//! guard gives the claim up.
+//! Guard of a new claim until its client has the response: if the request is dropped before that,
+//! the guard gives the claim up.
 //!
 //! A client that hangs up drops its request. Without this guard its claim would block the queue
 //! until the session ends. The claim stays if the same session has requested it again meanwhile,
@@ -10,13 +10,13 @@ use bytes::Bytes;
 use consensus::uncancelled;
 use futures::future::BoxFuture;
 use model::{Identity, LeaseId, Revision};
-use recipes::sync::{ArriveOutcome, EnterOutcome, NominateOutcome};
+use recipes::sync::{ArriveOutcome, EnterOutcome};
 use recipes::{ClaimOutcome, GiveUp, GiveUpExtent, TakeBack, contender_key};
 use tokio::time::Instant;
 
 use crate::error::Error;
 use crate::handle::Handle;
-use crate::long_requests::{pause_after, wait_for_flush};
+use crate::long_requests::{backoff_after, wait_for_flush};
 use crate::request_size::{LONG, size_of_end};
 use crate::sub_handles::Locks;
 
@@ -86,20 +86,9 @@ impl ClaimingOutcome for ArriveOutcome {
     }
 }
 
-impl ClaimingOutcome for NominateOutcome {
-    fn new_claim(&self) -> Option<(LeaseId, Revision)> {
-        match self {
-            Self::Ranked(rank) => rank
-                .is_new
-                .then_some((rank.candidate.lease, rank.candidate.create_revision)),
-            Self::NoSession(_) => None,
-        }
-    }
-}
-
 /// Key and condition with which a claim is given up.
 #[derive(Clone, Debug)]
-pub(crate) struct GiveBack {
+pub(crate) struct ClaimCleanup {
     /// The client of the request.
     pub(crate) identity: Identity,
     /// Prefix of the key of its record; the session follows.
@@ -116,11 +105,15 @@ pub(crate) struct ClaimGuard {
 }
 
 impl ClaimGuard {
-    /// Guards the new claim in `outcome`, if `gives_back` is set.
-    fn of(handle: &Handle, gives_back: Option<GiveBack>, outcome: &impl ClaimingOutcome) -> Self {
-        let made = gives_back.zip(outcome.new_claim()).map(
+    /// Guards the new claim in `outcome`, if `withdraws` is set.
+    fn of(
+        handle: &Handle,
+        withdraws: Option<ClaimCleanup>,
+        outcome: &impl ClaimingOutcome,
+    ) -> Self {
+        let made = withdraws.zip(outcome.new_claim()).map(
             |(
-                GiveBack {
+                ClaimCleanup {
                     identity,
                     records,
                     extent,
@@ -143,10 +136,10 @@ impl ClaimGuard {
         Self { made }
     }
 
-    /// Keeps the claim for the client, and returns its `answer`.
-    pub(crate) fn keep<T>(mut self, answer: T) -> T {
+    /// Keeps the claim for the client, and returns its `reply`.
+    pub(crate) fn keep<T>(mut self, reply: T) -> T {
         self.made = None;
-        answer
+        reply
     }
 }
 
@@ -158,10 +151,10 @@ impl Drop for ClaimGuard {
             // If this fails too, the claim ends with its session.
             let run = || Box::pin(handle.give_up_for(&identity, lease, give_up));
             if let Some(Err(error)) = handle
-                .give_up_in_turn(identity.tenant().to_owned(), lease, run)
+                .give_up_with_permit(identity.tenant().to_owned(), lease, run)
                 .await
             {
-                tracing::debug!(%error, "could not give back the place of a client that hung up");
+                tracing::debug!(%error, "could not release the claim of a client that disconnected");
             }
         });
     }
@@ -198,7 +191,7 @@ impl Handle {
     /// Runs `give_up` for the session with this lease, in a turn of `user`. `None`: too many wait
     /// already. If a large session ends, the turn includes a pause, as after the expiry of a large
     /// lease.
-    pub(crate) async fn give_up_in_turn<F: Future>(
+    pub(crate) async fn give_up_with_permit<F: Future>(
         &self,
         user: String,
         lease: LeaseId,
@@ -209,13 +202,13 @@ impl Handle {
             let begun = Instant::now();
             let outcome = give_up().await;
             if weight >= LONG && !reader.has_lease(lease) {
-                pause_after(begun, wait_for_flush(reader.clone())).await;
+                backoff_after(begun, wait_for_flush(reader.clone())).await;
             }
             outcome
         };
         self.inner()
             .give_ups
-            .in_turn(user, || size_of_end(reader, lease), paced)
+            .with_permit(user, || size_of_end(reader, lease), paced)
             .await
     }
 }
@@ -225,17 +218,17 @@ impl Locks<'_> {
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future gives up the new claim under the condition in `gives_back`.
+    /// Dropping the future gives up the new claim under the condition in `withdraws`.
     pub(crate) async fn guarded<O: ClaimingOutcome + Send + 'static>(
         self,
-        gives_back: Option<GiveBack>,
+        withdraws: Option<ClaimCleanup>,
         proposed: BoxFuture<'static, Result<(Revision, O), Error>>,
     ) -> Result<(Revision, O, ClaimGuard), Error> {
-        let gives_back = gives_back.filter(|_| self.handle.request().is_none());
+        let withdraws = withdraws.filter(|_| self.handle.request().is_none());
         let handle = self.handle.clone();
         uncancelled(async move {
             let (revision, outcome) = proposed.await?;
-            let guard = ClaimGuard::of(&handle, gives_back, &outcome);
+            let guard = ClaimGuard::of(&handle, withdraws, &outcome);
             Ok((revision, outcome, guard))
         })
         .await
@@ -274,12 +267,12 @@ mod tests {
         }
         assert!(
             handle
-                .give_up_in_turn(String::new(), lease, || ready(()))
+                .give_up_with_permit(String::new(), lease, || ready(()))
                 .now_or_never()
                 .is_some()
         );
         let (end, ended) = tokio::sync::oneshot::channel::<()>();
-        let mut ending = Box::pin(handle.give_up_in_turn(String::new(), lease, || ended));
+        let mut ending = Box::pin(handle.give_up_with_permit(String::new(), lease, || ended));
         assert!((&mut ending).now_or_never().is_none());
         handle.leases().revoke(root(), lease).await.unwrap();
         drop(end);

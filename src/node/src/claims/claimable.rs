@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use model::LeaseId;
-use recipes::{ClaimRecord, Place, contender_key, readers};
+use recipes::{ClaimRecord, ClaimTarget, contender_key, readers};
 
 /// A resource that sessions claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,11 +26,6 @@ pub enum Claimable {
         /// The key of its limit.
         limit: Bytes,
     },
-    /// A priority election.
-    Ranked {
-        /// Prefix of its keys, slash included.
-        prefix: Bytes,
-    },
     /// Several mutexes at once.
     Set {
         /// Prefix of the keys of its claims' records.
@@ -44,7 +39,6 @@ impl Claimable {
     pub fn record_key(&self, lease: LeaseId) -> Bytes {
         match self {
             Self::Mutex { prefix } | Self::Semaphore { prefix, .. } => contender_key(prefix, lease),
-            Self::Ranked { prefix } => contender_key(&candidates(prefix), lease),
             Self::ReadWrite { records, .. } | Self::Set { records } => {
                 contender_key(records, lease)
             }
@@ -53,9 +47,9 @@ impl Claimable {
 
     /// The places of a claim with this record.
     #[must_use]
-    pub fn places(&self, record: &ClaimRecord) -> Vec<Place> {
+    pub fn targets(&self, record: &ClaimRecord) -> Vec<ClaimTarget> {
         match self {
-            Self::Mutex { prefix } => vec![Place::Mutex {
+            Self::Mutex { prefix } => vec![ClaimTarget::Mutex {
                 prefix: prefix.clone(),
             }],
             Self::ReadWrite { prefix, .. } => {
@@ -65,34 +59,28 @@ impl Claimable {
                     .any(|key| key.as_bytes().starts_with(&readers(prefix)));
                 let prefix = prefix.clone();
                 vec![if reads {
-                    Place::Reader { prefix }
+                    ClaimTarget::Reader { prefix }
                 } else {
-                    Place::Writer { prefix }
+                    ClaimTarget::Writer { prefix }
                 }]
             }
             Self::Semaphore { prefix, limit } => {
                 let permits = record.permits.unwrap_or(1).max(1);
-                vec![Place::Permits {
+                vec![ClaimTarget::Permits {
                     prefix: prefix.clone(),
                     limit: limit.clone(),
                     permits,
                 }]
             }
-            Self::Ranked { .. } => Vec::new(),
             Self::Set { .. } => record.keys.iter().filter_map(|key| mutex_of(key)).collect(),
         }
     }
 }
 
-/// Prefix of the keys of a priority election's candidates.
-pub(crate) fn candidates(prefix: &Bytes) -> Bytes {
-    [&prefix[..], b"candidates/"].concat().into()
-}
-
 /// Returns the mutex whose line contains the key of a claim.
-fn mutex_of(key: &str) -> Option<Place> {
-    let (line, _) = key.rsplit_once('/')?;
-    Some(Place::Mutex {
-        prefix: format!("{line}/").into(),
+fn mutex_of(key: &str) -> Option<ClaimTarget> {
+    let (wait_queue, _) = key.rsplit_once('/')?;
+    Some(ClaimTarget::Mutex {
+        prefix: format!("{wait_queue}/").into(),
     })
 }

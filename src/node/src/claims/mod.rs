@@ -15,7 +15,6 @@ pub(crate) mod claimable;
 pub(crate) mod contender_limit;
 pub(crate) mod give_ups;
 pub(crate) mod local_contenders;
-pub(crate) mod priority_elections;
 pub(crate) mod session_feed;
 mod step;
 pub(crate) mod waiters;
@@ -27,11 +26,11 @@ use bytes::Bytes;
 use model::{
     Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection, Revision, Right, Rights,
 };
-use recipes::{ClaimRecord, ClaimStatus, Claimed, GiveUp, GiveUpExtent, contender_key};
+use recipes::{ClaimRecord, ClaimStatus, Claimed, GiveUp, GiveUpExtent};
 use tokio::time::Instant;
 
 use crate::claims::claim_outcome::Claim;
-use crate::claims::claimable::{Claimable, candidates};
+use crate::claims::claimable::Claimable;
 use crate::claims::local_contenders::FollowedClaim;
 use crate::claims::waiters::{ClaimState, ClaimToWatch, ClaimWatch, NotifyOn};
 use crate::coordination::client_wait::wait_for_clients;
@@ -40,30 +39,31 @@ use crate::permission_watch::PermissionWatch;
 use crate::sub_handles::Locks;
 
 impl Locks<'_> {
-    /// Refuses a line as [`Self::check_lines`] does.
+    /// Refuses a line as [`Self::check_wait_queues`] does.
     ///
     /// # Errors
     ///
     /// [`Rejection::RequestTooLarge`]; see [`Error`].
-    pub fn check_line(self, identity: &Identity, prefix: &Bytes) -> Result<(), Error> {
-        self.check_lines(identity, once(prefix))
+    pub fn check_wait_queue(self, identity: &Identity, prefix: &Bytes) -> Result<(), Error> {
+        self.check_wait_queues(identity, once(prefix))
     }
 
-    /// Refuses lines that have more than [`LINE_KEYS_MAX`](crate::LINE_KEYS_MAX) keys together.
-    /// Call it before a command that reads all keys with these prefixes. A line that the client may
-    /// not read does not count, because the answer would show its size. The command refuses that
-    /// line.
+    /// Refuses lines that have more than [`WAIT_QUEUE_KEYS_MAX`](crate::WAIT_QUEUE_KEYS_MAX) keys
+    /// together. Call it before a command that reads all keys with these prefixes. A line that the
+    /// client may not read does not count, because the response would show its size. The command
+    /// refuses that line.
     ///
     /// # Errors
     ///
     /// [`Rejection::RequestTooLarge`]; see [`Error`].
-    pub fn check_lines<'l>(
+    pub fn check_wait_queues<'l>(
         self,
         identity: &Identity,
         prefixes: impl Iterator<Item = &'l Bytes>,
     ) -> Result<(), Error> {
-        let readable = prefixes.filter(|prefix| self.permit_line(identity, prefix).is_ok());
-        contender_limit::check_lines(&self.handle.context().reader, readable).map_err(Error::from)
+        let readable = prefixes.filter(|prefix| self.permit_wait_queue(identity, prefix).is_ok());
+        contender_limit::check_wait_queues(&self.handle.context().reader, readable)
+            .map_err(Error::from)
     }
 
     /// Refuses a client that lacks the right to one of the keys of a claim.
@@ -87,11 +87,11 @@ impl Locks<'_> {
     pub async fn claim_of(
         self,
         identity: &Identity,
-        thing: &Claimable,
+        resource: &Claimable,
         lease: LeaseId,
     ) -> Result<Option<Claim>, Error> {
         self.handle.confirm_reads().await?;
-        self.known_claim_of(identity, thing, lease).await
+        self.known_claim_of(identity, resource, lease).await
     }
 
     /// As [`Self::claim_of`], but reads only the local state.
@@ -102,36 +102,29 @@ impl Locks<'_> {
     pub async fn known_claim_of(
         self,
         identity: &Identity,
-        thing: &Claimable,
+        resource: &Claimable,
         lease: LeaseId,
     ) -> Result<Option<Claim>, Error> {
-        match thing {
-            Claimable::Ranked { prefix } => {
-                self.handle
-                    .elections()
-                    .candidacy(identity, prefix, lease)
-                    .await
-            }
-            _ => Ok(self
-                .look_at_claim(identity, thing, lease, NotifyOn::Decision)
-                .await?
-                .map(|(claim, _)| claim)),
-        }
+        let found = self
+            .inspect_claim(identity, resource, lease, NotifyOn::Decision)
+            .await?;
+        Ok(found.map(|(claim, _)| claim))
     }
 
     /// The fencing token that a claim has while it holds, by the local state. It works for lines of
-    /// any length. A candidacy in a priority election has none, because it gets its token when it
-    /// leads.
+    /// any length.
     pub async fn token_of(
         self,
         identity: &Identity,
-        thing: &Claimable,
+        resource: &Claimable,
         lease: LeaseId,
     ) -> Option<Revision> {
-        if matches!(thing, Claimable::Ranked { .. }) {
-            return None;
-        }
-        Some(self.read_claim(identity, thing, lease).await.ok()??.token)
+        Some(
+            self.read_claim(identity, resource, lease)
+                .await
+                .ok()??
+                .token,
+        )
     }
 
     /// Waits until the claim of a session is decided, at most for `wait`, and returns the claim. If
@@ -144,7 +137,7 @@ impl Locks<'_> {
     pub async fn wait(
         self,
         identity: &Identity,
-        thing: &Claimable,
+        resource: &Claimable,
         lease: LeaseId,
         known: Option<usize>,
         wait: Duration,
@@ -162,50 +155,6 @@ impl Locks<'_> {
             .is_some_and(|info| !info.owner.is_empty() && identity.owns(&info.owner))
             && self.handle.auth().permit_renewal(identity, lease).is_ok();
         let auth = self.handle.auth().current();
-        if let Claimable::Ranked { prefix } = thing {
-            let key = contender_key(&candidates(prefix), lease);
-            let has_place = auth
-                .present_rights(identity)
-                .and_then(|rights| rights.may_have_place(prefix, &key))
-                .is_ok();
-            drop(auth);
-            if is_own && has_place {
-                let read = RangeRequest {
-                    serializable: true,
-                    ..RangeRequest::new(KeyRange::Single(key))
-                };
-                let found = self
-                    .handle
-                    .range(&Identity::cluster(), read)
-                    .await?
-                    .kvs
-                    .pop();
-                let own = found
-                    .map(|kv| kv.create_revision)
-                    .filter(|created| *created <= since);
-                let wait = self.handle.elections().wait_for_turn(
-                    &mut permission,
-                    own,
-                    prefix,
-                    lease,
-                    since,
-                    wait,
-                );
-                return Box::pin(wait).await;
-            }
-            let wait = Box::pin(self.handle.elections().wait_to_lead(
-                identity,
-                prefix,
-                lease,
-                self.handle.revision(),
-                wait,
-            ));
-            return self
-                .handle
-                .sessions()
-                .while_renewing(identity, lease, wait)
-                .await;
-        }
         let deadline = Instant::now() + wait;
         let notify_on = if known.is_some() {
             NotifyOn::Moves
@@ -213,26 +162,28 @@ impl Locks<'_> {
             NotifyOn::Decision
         };
         let found = self
-            .look_at_claim(identity, thing, lease, notify_on)
+            .inspect_claim(identity, resource, lease, notify_on)
             .await?;
         let Some((claim, mut watched)) = found else {
             return Ok(None);
         };
-        let has_place = auth
+        let has_settled_role = auth
             .present_rights(identity)
             .and_then(rights_to(&claim))
             .is_ok();
         drop(auth);
-        let news = news(&mut watched, known, deadline);
-        let state = if is_own && has_place && !claim.is_held() {
-            self.wait_in_line(&mut permission, claim.token <= since, &claim, news)
+        let update = next_change(&mut watched, known, deadline);
+        let state = if is_own && has_settled_role && !claim.is_held() {
+            self.wait_in_queue(&mut permission, claim.token <= since, &claim, update)
                 .await?
         } else {
             let may_read = |rights: &Rights| rights.may_with_key(Right::Read, &claim.record);
             permission
                 .during(
                     may_read,
-                    self.handle.sessions().while_renewing(identity, lease, news),
+                    self.handle
+                        .sessions()
+                        .while_renewing(identity, lease, update),
                 )
                 .await?
         };
@@ -263,18 +214,18 @@ impl Locks<'_> {
     /// Waits for a change of the client's own claim, and renews its session. If the client loses
     /// the right to the claim meanwhile, the request is refused and the claim is [taken
     /// back](Self::take_back), even if it holds by then.
-    async fn wait_in_line(
+    async fn wait_in_queue(
         self,
         permission: &mut PermissionWatch,
         could_end_session: bool,
         claim: &Claim,
-        news: impl Future<Output = ClaimState>,
+        update: impl Future<Output = ClaimState>,
     ) -> Result<ClaimState, Rejection> {
         let identity = permission.identity().clone();
         let wait = self
             .handle
             .sessions()
-            .while_renewing(&identity, claim.lease, news);
+            .while_renewing(&identity, claim.lease, update);
         let waited = permission.during(rights_to(claim), wait).await;
         if waited.is_err() {
             self.take_back(&identity, could_end_session, claim).await;
@@ -286,7 +237,7 @@ impl Locks<'_> {
     /// a session can end with its claim. So the client must have had the right to the claim, which
     /// recipes check, and the right to end the session. The claim of an expired token stays.
     async fn take_back(self, identity: &Identity, could_end_session: bool, claim: &Claim) {
-        if !could_end_session || self.handle.auth().has_merely_expired(identity) {
+        if !could_end_session || self.handle.auth().has_only_expired(identity) {
             return;
         }
         let member = self.handle.clone();
@@ -307,7 +258,7 @@ impl Locks<'_> {
                 member.forget_request(&identity, executed).await
             };
             member
-                .give_up_in_turn(identity.tenant().to_owned(), lease, run)
+                .give_up_with_permit(identity.tenant().to_owned(), lease, run)
                 .await
                 .unwrap_or(Err(Unavailable::TooManyRequests.into()))
         });
@@ -317,7 +268,7 @@ impl Locks<'_> {
     }
 
     /// Refuses a client that may not read all keys of a line.
-    fn permit_line(self, identity: &Identity, prefix: &Bytes) -> Result<(), Rejection> {
+    fn permit_wait_queue(self, identity: &Identity, prefix: &Bytes) -> Result<(), Rejection> {
         self.handle
             .auth()
             .permit_read(identity, &KeyRange::prefix(prefix.clone()))
@@ -329,13 +280,13 @@ impl Locks<'_> {
         claim: &Claim,
         notify_on: NotifyOn,
     ) -> Result<ClaimWatch, Error> {
-        let places = claim.places.clone();
+        let targets = claim.targets.clone();
         let user = identity.tenant().to_owned();
         let seen_at = claim.revision;
         let claim = FollowedClaim {
             token: claim.token,
             lease: claim.lease,
-            places,
+            targets,
             user,
         };
         let followed = ClaimToWatch {
@@ -346,14 +297,14 @@ impl Locks<'_> {
         self.handle.inner().waiters.watch(followed).await
     }
 
-    async fn look_at_claim(
+    async fn inspect_claim(
         self,
         identity: &Identity,
-        thing: &Claimable,
+        resource: &Claimable,
         lease: LeaseId,
         notify_on: NotifyOn,
     ) -> Result<Option<(Claim, ClaimWatch)>, Error> {
-        let Some(mut claim) = self.read_claim(identity, thing, lease).await? else {
+        let Some(mut claim) = self.read_claim(identity, resource, lease).await? else {
             return Ok(None);
         };
         let watched = self.watch_claim(identity, &claim, notify_on).await?;
@@ -362,7 +313,7 @@ impl Locks<'_> {
         };
         claim.status = status;
         if !claim.is_held() {
-            claim.holder = self.first_in_line(identity, &watched).await?;
+            claim.holder = self.first_in_queue(identity, &watched).await?;
         }
         Ok(Some((claim, watched)))
     }
@@ -371,10 +322,10 @@ impl Locks<'_> {
     async fn read_claim(
         self,
         identity: &Identity,
-        thing: &Claimable,
+        resource: &Claimable,
         lease: LeaseId,
     ) -> Result<Option<Claim>, Error> {
-        let record_key = thing.record_key(lease);
+        let record_key = resource.record_key(lease);
         let here = |key: &Bytes| RangeRequest {
             serializable: true,
             ..RangeRequest::new(KeyRange::Single(key.clone()))
@@ -390,18 +341,18 @@ impl Locks<'_> {
         let Some(record) = record else {
             return Ok(None);
         };
-        let places = thing.places(&ClaimRecord::read(&record.value));
+        let targets = resource.targets(&ClaimRecord::read(&record.value));
         // A client can have written the record, and the waiters task reads its lines with all
         // rights.
-        places
+        targets
             .iter()
-            .try_for_each(|place| self.permit_line(identity, place.line()))?;
+            .try_for_each(|target| self.permit_wait_queue(identity, target.wait_queue()))?;
         // Only a client writes a separate record without a lease. It could write thousands of them
         // for the same keys.
         if record.lease == LeaseId::NONE && recipes::lists_keys(&record.key) {
             return Ok(None);
         }
-        let Some(key) = places.first().map(|place| place.key(lease)) else {
+        let Some(key) = targets.first().map(|target| target.key(lease)) else {
             return Ok(None);
         };
         let mut token = record.create_revision;
@@ -430,11 +381,16 @@ impl Locks<'_> {
             status: ClaimStatus::Granted,
             holder: None,
         };
-        Ok(Some(Claim::new(record_key, places, claimed, read.revision)))
+        Ok(Some(Claim::new(
+            record_key,
+            targets,
+            claimed,
+            read.revision,
+        )))
     }
 
     /// Returns the first claim of the line in which a claim waits.
-    async fn first_in_line(
+    async fn first_in_queue(
         self,
         identity: &Identity,
         watched: &ClaimWatch,
@@ -453,24 +409,27 @@ impl Locks<'_> {
 /// Checks the rights that the client of a claim needs.
 fn rights_to(claim: &Claim) -> impl Fn(&Rights) -> Result<(), Rejection> {
     move |rights: &Rights| {
-        rights.may_take_part(&claim.record)?;
-        claim
-            .places
-            .iter()
-            .try_for_each(|place| rights.may_have_place(place.line(), &place.key(claim.lease)))
+        rights.may_participate(&claim.record)?;
+        claim.targets.iter().try_for_each(|target| {
+            rights.may_enqueue(target.wait_queue(), &target.key(claim.lease))
+        })
     }
 }
 
 /// Waits until the claim is decided, or until the number of claims before it differs from `known`,
 /// at most until `deadline`. If the channel closes without a change, the member stops or the user
 /// follows too many contenders. That counts as a timeout.
-async fn news(watched: &mut ClaimWatch, known: Option<usize>, deadline: Instant) -> ClaimState {
-    let is_news = |state: &ClaimState| match (state, known) {
+async fn next_change(
+    watched: &mut ClaimWatch,
+    known: Option<usize>,
+    deadline: Instant,
+) -> ClaimState {
+    let is_changed = |state: &ClaimState| match (state, known) {
         (Some(ClaimStatus::Queued { ahead }), Some(known)) => *ahead != known,
         (state, _) => is_decided(state),
     };
-    let news = watched.state.wait_for(is_news);
-    let state = wait_for_clients(deadline, news)
+    let update = watched.state.wait_for(is_changed);
+    let state = wait_for_clients(deadline, update)
         .await
         .ok()
         .and_then(Result::ok)

@@ -2,7 +2,7 @@
 //! condition.
 //!
 //! The waiting requests of a barrier share one follower of its keys. The end of a stream never
-//! counts as a change. A request that made a party's key and is dropped before its answer deletes
+//! counts as a change. A request that made a party's key and is dropped before its response deletes
 //! the key; so does the member when the client loses the right to it. A party's session lives while
 //! its request waits.
 //!
@@ -16,7 +16,7 @@ use model::{Identity, KeyRange, KeyValue, RangeRequest, Rejection, Revision, Rig
 use recipes::sync::{Arrive, ArriveOutcome, Enter, EnterOutcome, Leave, LeaveOutcome, Round};
 use recipes::{GiveUpExtent, Recipe};
 
-use crate::claims::claim_guard::{ClaimGuard, ClaimingOutcome, GiveBack};
+use crate::claims::claim_guard::{ClaimCleanup, ClaimGuard, ClaimingOutcome};
 use crate::coordination::key_follower::Keys;
 use crate::coordination::shared_follower::Summary;
 use crate::error::{Error, Unavailable};
@@ -108,17 +108,15 @@ impl Barriers<'_> {
     }
 
     /// Takes a place at a synchroniser. Returns the outcome, and the guard of the place.
-    pub(crate) async fn take_place<
-        R: Recipe<Outcome: ClaimingOutcome + Send + 'static> + Send + 'static,
-    >(
+    async fn join_guarded<R: Recipe<Outcome: ClaimingOutcome + Send + 'static> + Send + 'static>(
         self,
         identity: Identity,
-        gives_back: GiveBack,
+        withdraws: ClaimCleanup,
         recipe: R,
     ) -> Result<(Revision, R::Outcome, ClaimGuard), Error> {
         let handle = self.handle.clone();
-        let asked = Box::pin(async move { handle.run(identity, recipe).await });
-        self.handle.locks().guarded(Some(gives_back), asked).await
+        let request = Box::pin(async move { handle.run(identity, recipe).await });
+        self.handle.locks().guarded(Some(withdraws), request).await
     }
 
     /// Enters a double barrier and waits until its round is ready, at most for `wait`. Returns the
@@ -143,13 +141,14 @@ impl Barriers<'_> {
         let ready = Bytes::from([&prefix[..], b"ready"].concat());
         // No party returns to a round that is ready, and the round may be ready because of this
         // party.
-        let gives_back = GiveBack {
+        let withdraws = ClaimCleanup {
             identity: identity.clone(),
             records: waiters.clone(),
             extent: GiveUpExtent::IfUncounted(ready),
         };
-        let (revision, outcome, place) =
-            self.take_place(identity.clone(), gives_back, enter).await?;
+        let (revision, outcome, guard) = self
+            .join_guarded(identity.clone(), withdraws, enter)
+            .await?;
         let EnterOutcome::Entering {
             mut party,
             is_new,
@@ -157,11 +156,11 @@ impl Barriers<'_> {
             present,
         } = outcome
         else {
-            return Ok((revision, place.keep(WaitOutcome::Decided(outcome))));
+            return Ok((revision, guard.keep(WaitOutcome::Decided(outcome))));
         };
         self.handle.inner().large_values.share_kv(&mut party);
         let mut permission = self.handle.auth().watch_permission(&identity);
-        let may_enter = |rights: &Rights| rights.may_have_place(&waiters, &party.key);
+        let may_enter = |rights: &Rights| rights.may_enqueue(&waiters, &party.key);
         let own = party.clone();
         let is_met = move |now: &Parties| now.is_ready || !now.has(&own);
         let decided = self.wait_for_parties(&identity, (&prefix, &waiters), revision, wait, is_met);
@@ -207,7 +206,7 @@ impl Barriers<'_> {
                 (self.handle.revision(), WaitOutcome::Decided(outcome))
             }
         };
-        Ok((revision, place.keep(met)))
+        Ok((revision, guard.keep(met)))
     }
 
     /// Reads the present round of a double barrier.
@@ -298,13 +297,13 @@ impl Barriers<'_> {
     ) -> Result<(Revision, WaitOutcome<ArriveOutcome>), Error> {
         let prefix = arrive.prefix.clone();
         let parties = Bytes::from([&prefix[..], b"parties/"].concat());
-        let gives_back = GiveBack {
+        let withdraws = ClaimCleanup {
             identity: identity.clone(),
             records: parties.clone(),
             extent: GiveUpExtent::IfUnseen,
         };
-        let (revision, outcome, place) = self
-            .take_place(identity.clone(), gives_back, arrive)
+        let (revision, outcome, guard) = self
+            .join_guarded(identity.clone(), withdraws, arrive)
             .await?;
         let ArriveOutcome::Waiting {
             mut party,
@@ -313,11 +312,11 @@ impl Barriers<'_> {
             arrived,
         } = outcome
         else {
-            return Ok((revision, place.keep(WaitOutcome::Decided(outcome))));
+            return Ok((revision, guard.keep(WaitOutcome::Decided(outcome))));
         };
         self.handle.inner().large_values.share_kv(&mut party);
         let mut permission = self.handle.auth().watch_permission(&identity);
-        let may_arrive = |rights: &Rights| rights.may_have_place(&parties, &party.key);
+        let may_arrive = |rights: &Rights| rights.may_enqueue(&parties, &party.key);
         let own = party.clone();
         let is_met = move |now: &Parties| !now.has(&own);
         let decided = self.wait_for_parties(&identity, (&prefix, &parties), revision, wait, is_met);
@@ -354,7 +353,7 @@ impl Barriers<'_> {
                 (self.handle.revision(), WaitOutcome::Decided(outcome))
             }
         };
-        Ok((revision, place.keep(met)))
+        Ok((revision, guard.keep(met)))
     }
 
     /// Whether a party was present when its barrier opened. From that revision on, `is_open` is

@@ -2,88 +2,98 @@
 import {
   api,
   bind,
-  change,
   confirm,
   enc,
   example,
   href,
   live,
+  mutate,
   page,
-  set,
+  setParams,
 } from "../app.js";
 import {
-  absent,
   ago,
   bar,
   button,
-  called,
   count,
-  facts,
+  definitions,
+  emptyState,
   field,
   h,
+  kindName,
   link,
   listing,
-  many,
   name,
   named,
   panel,
-  participant,
-  person,
+  panelPlaceholder,
+  plural,
   quiet,
+  sessionLink,
   since,
   tag,
-  teach,
-} from "../parts.js";
+} from "../components.js";
 
 export const title = "Queues & more";
 
-const line = (waiting) => waiting > 0 && `, ${count(waiting)} waiting`;
+/** @param {number} waiting */
+const waiters = (waiting) => waiting > 0 && `, ${count(waiting)} waiting`;
+
+/** @param {Api["PartyBarrier"]} partyBarrier */
 const party = ({ state, arrived, parties }) =>
   `${state}${parties ? `, ${arrived} of ${parties} there` : ""}`;
 
-// Summaries of states, for kinds whose numbers do not explain themselves.
+/**
+ * Summaries of states, for kinds whose numbers do not explain themselves.
+ * @type {Record<string, (state: Json) => Child>}
+ */
 const summaries = {
-  queues: ({ messages, on_loan: taken, delayed }) => [
-    messages ? many(messages, "message") : "empty",
+  /** @param {Api["QueueState"]} queueState */
+  queues: ({ messages, in_flight: taken, delayed }) => [
+    messages ? plural(messages, "message") : "empty",
     taken > 0 && `, ${count(taken)} in progress`,
     delayed > 0 && `, ${count(delayed)} delayed`,
   ],
+  /** @param {Api["Schedule"]} schedule */
   schedules: ({ cron, paused, next_at: next }) => [
     h("code", cron),
     " ",
     paused ? tag("paused", "warn") : next && ["next ", soon(next)],
   ],
+  /** @param {Api["SharedLock"]} sharedLock */
   semaphores: ({ limit, used, waiting }) => [
     bar(used / limit, waiting && "warn"),
     `${used} of ${limit} in use`,
-    line(waiting),
+    waiters(waiting),
   ],
+  /** @param {Api["SharedLock"]} sharedLock */
   "rw-locks": ({ holding, waiting, mode }) => [
     !holding
       ? "free"
       : mode === "shared"
-        ? many(holding, "reader")
+        ? plural(holding, "reader")
         : "one writer",
-    line(waiting),
+    waiters(waiting),
   ],
-  "priority-elections": ({ leader, waiting }) => [
-    leader ? ["led by ", person(leader)] : "no leader",
-    line(waiting),
-  ],
-  groups: ({ size }) => many(size, "member"),
+  /** @param {Api["Group"]} group */
+  groups: ({ size }) => plural(size, "member"),
+  /** @param {Api["Barrier"]} barrier */
   barriers: ({ held }) => (held ? "closed" : "open"),
   "double-barriers": party,
   "cyclic-barriers": party,
+  /** @param {Api["Latch"]} latch */
   latches: ({ remaining, count: all }) => [
     bar(1 - remaining / all),
     remaining ? `${remaining} of ${all} to go` : "open",
   ],
+  /** @param {Api["Counter"]} counter */
   counters: ({ value }) => h("b", count(value)),
 };
 
+/** @param {string} at */
 function soon(at) {
-  const time = new Date(at),
-    isToday = time.toDateString() === new Date().toDateString();
+  const time = new Date(at);
+  const isToday = time.toDateString() === new Date().toDateString();
   return time.toLocaleString("en-GB", {
     hour: "2-digit",
     minute: "2-digit",
@@ -92,7 +102,10 @@ function soon(at) {
   });
 }
 
-// All numbers and booleans of a resource, with their names.
+/**
+ * All numbers and booleans of a resource, with their names.
+ * @param {Json} state
+ */
 const numbers = (state) =>
   Object.entries(state)
     .filter(
@@ -100,40 +113,47 @@ const numbers = (state) =>
         ["number", "boolean"].includes(typeof fact) && !id.endsWith("revision"),
     )
     .map(([id, fact]) => [
-      id === "on_loan" ? "in progress" : id.replaceAll("_", " "),
+      id === "in_flight" ? "in progress" : id.replaceAll("_", " "),
       typeof fact === "number" ? count(fact) : fact ? "yes" : "no",
     ]);
+
+/** @param {Json} state */
 const summary = (state) =>
   numbers(state)
     .map((fact) => fact.join(" "))
     .join(", ");
 
-const place = (row) => `${row.kind}/${row.name}`;
-const words = ({ kind, name, state }) =>
+/** @param {Resource} row */
+const rowKey = (row) => `${row.kind}/${row.name}`;
+
+/** @param {Resource} resource */
+const stateCell = ({ kind, name, state }) =>
   h(
     "span",
     { class: name.endsWith(".dead") && state.messages && "warn" },
     (summaries[kind] ?? summary)(state),
   );
 
+/** @type {Column<Resource>[]} */
 const columns = [
-  named("Name", 1.3, (row) => name(row.name), words),
+  named("Name", 1.3, (row) => name(row.name), stateCell),
   {
     head: "Kind",
     width: "9rem",
     from: 480,
     sort: (row) => row.kind,
-    cell: (row) => called(row.kind),
+    cell: (row) => kindName(row.kind),
   },
-  { head: "State", width: 1.6, from: 640, cell: words },
+  { head: "State", width: 1.6, from: 640, cell: stateCell },
 ];
 
 export function show() {
+  /** @type {ListSource<Resource>} */
   const source = live(
-      api("resources?except=locks,elections,configs,sessions,kv&limit=1000"),
-    ),
-    { kind = "" } = page.params,
-    all = source.items;
+    api("resources?except=locks,elections,configs,sessions,kv&limit=1000"),
+  );
+  const { kind = "" } = page.params;
+  const all = source.items;
   const present = [...new Set(all.map((row) => row.kind))];
   const [, folder, selected] = page.parts[0]?.match(/^([^/]+)\/(.*)$/) ?? [];
   return [
@@ -142,26 +162,26 @@ export function show() {
       source,
       columns,
       words: (row) =>
-        (!kind || row.kind === kind) && [row.name, called(row.kind)],
+        (!kind || row.kind === kind) && [row.name, kindName(row.kind)],
       filter: "Name or kind",
-      key: place,
+      key: rowKey,
       tools:
         present.length > 1 &&
         h(
           "select",
           {
             "aria-label": "Kind",
-            onchange: (event) => set({ kind: event.target.value }),
+            onchange: (event) => setParams({ kind: event.target.value }),
           },
           ["", ...present].map((id) =>
             h(
               "option",
               { key: id, value: id, selected: kind === id },
-              id ? called(id) : "All kinds",
+              id ? kindName(id) : "All kinds",
             ),
           ),
         ),
-      empty: teach(
+      empty: emptyState(
         "queues, schedules or counters",
         "Queues need no setup. Send a message to one:",
         "POST",
@@ -169,39 +189,41 @@ export function show() {
         "the invoice",
       ),
     }),
-    folder && one(folder, selected),
+    folder && details(folder, selected),
   ];
 }
 
 // ---- One resource
 
+/** @param {string} name */
 const queue = (name) => link(href("queues", [`queues/${name}`]), name);
 
-function one(kind, selected) {
-  const path = api(`${kind}/${enc(selected)}`),
-    source = live(path, 1500),
-    { value } = source,
-    title = h("h2", name(selected), " ", tag(called(kind)));
-  if (!value) return absent(title, source, "It no longer exists.");
+/**
+ * @param {string} kind
+ * @param {string} selected
+ */
+function details(kind, selected) {
+  const path = api(`${kind}/${enc(selected)}`);
+  const source = live(path, 1500);
+  const { value } = source;
+  const title = h("h2", name(selected), " ", tag(kindName(kind)));
+  if (!value) return panelPlaceholder(title, source, "It no longer exists.");
   const {
-    leader,
     holders = [],
     members = [],
     sessions = [],
-    candidates = [],
     dead_letters: dead,
   } = value;
-  const there = [
-    leader,
+  const active = [
     ...holders,
     ...members,
-    ...sessions.map((session) => ({ session })),
-  ].filter(Boolean);
-  const waiting = Array.isArray(value.queue) ? value.queue : candidates;
+    ...sessions.map((/** @type {string} */ session) => ({ session })),
+  ];
+  const waiting = Array.isArray(value.queue) ? value.queue : [];
   return panel(
     title,
     actions[kind] && h("div.actions", actions[kind](selected, path, value)),
-    facts(
+    definitions(
       kind === "schedules"
         ? timing(value)
         : {
@@ -209,16 +231,16 @@ function one(kind, selected) {
             "Dead letters": dead && !selected.endsWith(".dead") && queue(dead),
           },
     ),
-    there.length + waiting.length > 0 && [
+    active.length + waiting.length > 0 && [
       h("h3", "Participants"),
       h(
-        "ol.line",
-        [...there, ...waiting].map((row, at) =>
+        "ol.entries",
+        [...active, ...waiting].map((row, at) =>
           h(
             "li",
             { key: row.session },
-            participant(row),
-            quiet(at < there.length ? role(row) : "waiting"),
+            sessionLink(row),
+            quiet(at < active.length ? role(row) : "waiting"),
           ),
         ),
       ),
@@ -227,9 +249,11 @@ function one(kind, selected) {
   );
 }
 
+/** @param {Json} json */
 const role = ({ mode, permits, value, since: at }) =>
-  mode ?? (permits && many(permits, "permit")) ?? value ?? since(at);
+  mode ?? (permits && plural(permits, "permit")) ?? value ?? since(at);
 
+/** @param {Api["Schedule"]} schedule */
 const timing = ({
   cron,
   time_zone: zone,
@@ -247,26 +271,27 @@ const timing = ({
   Queue: queue(name),
 });
 
+/** @type {Record<string, (name: string, path: string, state: Json) => Child>} */
 const actions = {
   barriers: (name, path, { held }) =>
     held
       ? button(
           "Open",
           () =>
-            change("DELETE", path, undefined, {
+            mutate("DELETE", path, undefined, {
               done: `${name} is open. All that wait continue.`,
             }),
           { class: "primary" },
         )
       : button("Close", () =>
-          change("PUT", path, {}, { done: `${name} is closed.` }),
+          mutate("PUT", path, {}, { done: `${name} is closed.` }),
         ),
   semaphores: (name, path, { limit }) =>
     button("Change the limit…", () =>
       confirm({
         title: `Change the limit of ${name}`,
         form: { limit },
-        text: "With a lower limit no client loses a permit. New ones are granted once there is room again.",
+        text: "With a lower limit no client loses a permit. New ones are granted once usage is below the limit.",
         more: (form) =>
           field(
             "Limit",
@@ -283,7 +308,7 @@ const actions = {
       ? `${name} runs again.`
       : `${name} is paused. Runs that are due meanwhile are left out.`;
     return button(paused ? "Resume" : "Pause", () =>
-      change(
+      mutate(
         "PUT",
         path,
         { cron, time_zone, queue, paused: !paused },

@@ -5,17 +5,15 @@
 
 use axum::response::Response;
 use bytes::Bytes;
-use model::Revision;
+use model::{KeyValue, Revision};
 use node::Keys;
-use recipes::ResourceKind;
-use recipes::sync::Ranking;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::elections::candidate::{Candidate, Leader, ranking, waiting_candidates};
+use crate::elections::candidate::{Candidate, Leader};
 use crate::elections::{CANDIDATES_MAX, candidates};
 use crate::events::framing::Frame;
-use crate::events::line_front::LineFront;
+use crate::events::queue_front::QueueFront;
 use crate::events::resource_stream::ResourceEvents;
 use crate::events::subscription::Subscription;
 use crate::problem::Problem;
@@ -49,7 +47,7 @@ pub(crate) async fn follow(
 ) -> Result<Response, Problem> {
     let caller = subscription.caller.clone();
     let prefix = election.prefix();
-    let front = LineFront::default();
+    let front = QueueFront::default();
     subscription
         .stream(
             prefix,
@@ -68,7 +66,7 @@ pub(crate) async fn follow(
 struct ElectionEvents {
     caller: Caller,
     election: Resource,
-    front: LineFront,
+    front: QueueFront,
     /// Token of the leader, and revision of its value.
     leader: Option<(Revision, Revision)>,
     waiting: Waiting,
@@ -82,41 +80,31 @@ struct Waiting {
     count: usize,
 }
 
-fn about_leader(ranking: &Ranking) -> Option<(Revision, Revision)> {
-    Some((ranking.term?, ranking.line.first()?.mod_revision))
+fn about_leader(front: &[&KeyValue]) -> Option<(Revision, Revision)> {
+    front
+        .first()
+        .map(|kv| (kv.create_revision, kv.mod_revision))
 }
 
 impl ElectionEvents {
-    /// The ranking, at least as far as events show it, and the waiting candidates.
-    fn rank(&mut self, keys: &Keys) -> (Ranking, Waiting) {
-        let (ranking, count) = if self.election.kind == ResourceKind::PriorityElections {
-            let ranking = ranking(&self.election, keys.iter());
-            let count = waiting_candidates(&ranking).len();
-            (ranking, count)
-        } else {
-            let front = self.front.first(keys, 1 + CANDIDATES_MAX);
-            (
-                ranking(&self.election, front.into_iter()),
-                keys.len().saturating_sub(1),
-            )
-        };
-        let shown = waiting_candidates(&ranking)
-            .iter()
-            .take(CANDIDATES_MAX)
-            .map(|kv| kv.key.clone())
-            .collect();
-        (ranking, Waiting { shown, count })
+    /// The keys that events show, the leader first, and the waiting candidates.
+    fn front<'k>(&mut self, keys: &'k Keys) -> (Vec<&'k KeyValue>, Waiting) {
+        let front = self.front.first(keys, 1 + CANDIDATES_MAX);
+        let shown = front.iter().skip(1).map(|kv| kv.key.clone()).collect();
+        let count = keys.len().saturating_sub(1);
+        (front, Waiting { shown, count })
     }
 
     async fn leader(
         &self,
         rest: &Rest,
         name: &'static str,
-        ranking: &Ranking,
+        front: &[&KeyValue],
         revision: Revision,
     ) -> Frame {
-        match Leader::of(rest.at(&self.caller, revision), &self.election, ranking).await {
-            Some(leader) => Frame::event(name, &leader),
+        let at = rest.at(&self.caller, revision);
+        match front.first() {
+            Some(kv) => Frame::event(name, &Leader::of(at, &self.election, kv).await),
             None => Frame::event(
                 "no-leader",
                 &NoLeader {
@@ -129,11 +117,11 @@ impl ElectionEvents {
     async fn candidates(
         &self,
         rest: &Rest,
-        ranking: &Ranking,
+        front: &[&KeyValue],
         waiting: usize,
         revision: Revision,
     ) -> Frame {
-        let candidates = candidates(rest, &self.caller, &self.election, ranking).await;
+        let candidates = candidates(rest, &self.caller, &self.election, front).await;
         Frame::event(
             "candidates",
             &Candidates {
@@ -147,41 +135,44 @@ impl ElectionEvents {
 
 impl ResourceEvents for ElectionEvents {
     async fn snapshot(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
-        let (ranking, waiting) = self.rank(keys);
-        (self.leader, self.waiting) = (about_leader(&ranking), waiting);
-        let leader = self.leader(rest, "leader", &ranking, keys.revision()).await;
+        let (front, waiting) = self.front(keys);
+        self.leader = about_leader(&front);
+        self.waiting = waiting;
+        let leader = self.leader(rest, "leader", &front, keys.revision()).await;
         vec![
             leader,
-            self.candidates(rest, &ranking, self.waiting.count, keys.revision())
+            self.candidates(rest, &front, self.waiting.count, keys.revision())
                 .await,
         ]
     }
 
     async fn changes(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
-        let (ranking, waiting) = self.rank(keys);
-        let leader = about_leader(&ranking);
+        let (front, waiting) = self.front(keys);
+        let leader = about_leader(&front);
         let token = |leader: Option<(Revision, Revision)>| leader.map(|(token, _)| token);
         let mut frames = Vec::new();
         if token(leader) != token(self.leader) {
-            frames.push(self.leader(rest, "leader", &ranking, keys.revision()).await);
+            frames.push(self.leader(rest, "leader", &front, keys.revision()).await);
         } else if leader != self.leader {
             frames.push(
-                self.leader(rest, "proclaimed", &ranking, keys.revision())
+                self.leader(rest, "proclaimed", &front, keys.revision())
                     .await,
             );
         }
         if waiting != self.waiting {
             frames.push(
-                self.candidates(rest, &ranking, waiting.count, keys.revision())
+                self.candidates(rest, &front, waiting.count, keys.revision())
                     .await,
             );
         }
-        (self.leader, self.waiting) = (leader, waiting);
+        self.leader = leader;
+        self.waiting = waiting;
         frames
     }
 
     fn resume_from(&mut self, keys: &Keys) {
-        let (ranking, waiting) = self.rank(keys);
-        (self.leader, self.waiting) = (about_leader(&ranking), waiting);
+        let (front, waiting) = self.front(keys);
+        self.leader = about_leader(&front);
+        self.waiting = waiting;
     }
 }

@@ -2,9 +2,8 @@
 //!
 //! A session has at most one candidacy in an election, so a repeated request finds the same place
 //! and the same token. If a client disconnects while its request waits, the candidacy is withdrawn,
-//! if this request made it. Plain elections have the keys of etcd, whose clients can take part: the
-//! oldest candidate leads. Priority elections have other keys: a leader stays until it leaves, and
-//! the candidate with the highest priority follows.
+//! if this request made it. Elections have the keys of etcd, whose clients can take part: the
+//! oldest candidate leads.
 
 pub(crate) mod candidate;
 pub(crate) mod events;
@@ -16,28 +15,22 @@ use axum::body::Body;
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use model::{Identity, KeyRange, RangeRequest, Revision};
+use model::{Identity, KeyRange, KeyValue, Revision};
 use node::{CampaignRequest, ClaimOutcome, SessionRequest};
-use recipes::names::SessionId;
-use recipes::sync::{
-    self, Announce, AnnounceOutcome, Nominate, Ranking, StepDown, StepDownOutcome,
-};
-use recipes::{Proclaim, ProclaimOutcome, Release, ReleaseOutcome, ResourceKind, ValueMetadata};
+use recipes::{Proclaim, ProclaimOutcome, Release, ReleaseOutcome, ValueMetadata};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::claims::{made, placed, poll, tag_of, token_in};
-use crate::elections::candidate::{
-    CONTENT_TYPE_BYTES_MAX, Candidacy, Candidate, Leader, ranking, waiting_candidates,
-};
+use crate::claims::{claim_response, claim_status, poll, tag_of, token_in};
+use crate::elections::candidate::{CONTENT_TYPE_BYTES_MAX, Candidacy, Candidate, Leader};
+use crate::events::queue_front::QueueFront;
 use crate::lists::Item;
 use crate::locks::by_creation;
-use crate::problem::{Facts, Kind, Problem};
-use crate::rendering::{bytes_of, render};
+use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::body;
 use crate::request::caller::Caller;
 use crate::request::conditions::Tags;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::page::PageSize;
 use crate::request::path::MemberPath;
 use crate::request::query::Query;
@@ -69,11 +62,7 @@ bodies! {
         content_type: Option<String>,
         /// Longest wait for the leadership: up to `10m`. Default `0s`. The candidacy stays after
         /// the wait.
-        wait: Option<Span>,
-        /// Priority, only in a priority election. When the leader leaves, the candidate with the
-        /// highest priority follows; among equals the oldest one. A higher priority never replaces
-        /// a leader. Default 0.
-        priority: Option<i32>,
+        wait: Option<ApiDuration>,
     }
 }
 
@@ -88,11 +77,10 @@ pub(crate) struct Election {
     /// Number of waiting candidates.
     #[schema(examples(1))]
     pub(crate) waiting: usize,
-    /// Name of the election for etcd clients: `etcdctl elect <etcd_prefix>`. Absent for priority
-    /// elections, which etcd does not have.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) etcd_prefix: Option<String>,
-    /// Store revision of this answer.
+    /// Name of the election for etcd clients: `etcdctl elect <etcd_prefix>`.
+    #[schema(examples("/default/elections/scheduler"))]
+    pub(crate) etcd_prefix: String,
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -123,7 +111,6 @@ pub(crate) async fn campaign(
         encoding,
         content_type,
         wait,
-        priority,
     } = body;
     let opens_session = matches!(session, SessionRequest::New { .. });
     let wait = wait::in_body(wait)?;
@@ -133,44 +120,21 @@ pub(crate) async fn campaign(
     let content_type = content_type.map(check_content_type).transpose()?;
     let prefix = election.prefix();
     let identity = caller.identity();
-    rest.check_lines(&caller, once(&prefix))?;
-    let outcome = if election.kind == ResourceKind::PriorityElections {
-        let candidate = sync::Candidate {
-            priority: priority.unwrap_or_default(),
-            content_type,
-            value,
-        };
-        let session = rest
-            .handle
-            .sessions()
-            .of_request(session)
-            .map_err(Problem::of_write)?;
-        let nominate = Nominate {
-            prefix,
-            session,
-            value: candidate.write(),
-        };
-        rest.unless_stopping(Box::pin(
-            rest.handle.elections().nominate(identity, nominate, wait),
-        ))
-        .await?
-    } else if priority.is_some() {
-        let detail = "priority is only for /priority-elections/{name}; in a plain election the oldest candidate leads";
-        return Err(Problem::invalid(detail));
-    } else {
-        let about = Some(about(&election, content_type));
-        let request = CampaignRequest {
-            prefix,
-            session,
-            value,
-            about,
-            wait,
-            keep_place: true,
-        };
-        rest.unless_stopping(rest.handle.elections().campaign(identity, request))
-            .await?
+    rest.check_wait_queues(&caller, once(&prefix))?;
+
+    let about = Some(about(&election, content_type));
+    let request = CampaignRequest {
+        prefix,
+        session,
+        value,
+        about,
+        wait,
+        keep_position: true,
     };
-    let (status, claim) = match made(outcome.map_err(Problem::of_write)?, opens_session) {
+    let outcome = rest
+        .unless_stopping(rest.handle.elections().campaign(identity, request))
+        .await?;
+    let (status, claim) = match claim_status(outcome.map_err(Problem::of_write)?, opens_session) {
         Ok(made) => made,
         Err(ClaimOutcome::SessionNotFound) => {
             return Err(Problem::new(
@@ -182,7 +146,7 @@ pub(crate) async fn campaign(
         Err(refused) => unreachable!("a candidacy is never refused: {refused:?}"),
     };
     let document = Candidacy::of(&rest, &caller, &election, &claim).await;
-    Ok(placed(
+    Ok(claim_response(
         status,
         &claim,
         format!("{}/candidates", election.url()),
@@ -260,9 +224,6 @@ pub(crate) async fn resign(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let token = token_in(&headers)?;
-    if of.resource.kind == ResourceKind::PriorityElections {
-        return step_down(&rest, &caller, of, query, token).await;
-    }
     query.finish()?;
     let MemberPath {
         resource: election,
@@ -279,57 +240,8 @@ pub(crate) async fn resign(
         ReleaseOutcome::Released { .. } | ReleaseOutcome::NotHeld => {
             Ok(StatusCode::NO_CONTENT.into_response())
         }
-        // The answer has no current token, because it may be that of a waiting candidate.
+        // The response has no current token, because it may be that of a waiting candidate.
         ReleaseOutcome::Stale { .. } => Err(not_leader(&election, None)),
-    }
-}
-
-/// The same in a priority election, where a leader can name its successor.
-async fn step_down(
-    rest: &Rest,
-    caller: &Caller,
-    MemberPath {
-        resource: election,
-        session,
-    }: MemberPath,
-    mut query: Query,
-    term: Option<Revision>,
-) -> Result<Response, Problem> {
-    let successor = query
-        .text("transfer_to")?
-        .map(|id| SessionId::parse(&id))
-        .transpose()?;
-    query.finish()?;
-    let (prefix, lease, successor) = (
-        election.prefix(),
-        session.lease(),
-        successor.map(SessionId::lease),
-    );
-    rest.check_lines(caller, once(&prefix))?;
-    let left = rest
-        .handle
-        .run(
-            caller.identity(),
-            StepDown {
-                prefix,
-                lease,
-                term,
-                successor,
-            },
-        )
-        .await;
-    match left.map_err(Problem::of_write)?.1 {
-        StepDownOutcome::Gone | StepDownOutcome::NotStanding => {
-            Ok(StatusCode::NO_CONTENT.into_response())
-        }
-        StepDownOutcome::NotLeader { term } => Err(not_leader(&election, term)),
-        StepDownOutcome::NoSuccessor => {
-            let detail = format!(
-                "{}: the session in transfer_to is not a candidate",
-                election.name
-            );
-            Err(Problem::new(Kind::ClaimNotFound, detail))
-        }
     }
 }
 
@@ -338,11 +250,11 @@ fn not_leader(election: &Resource, current: Option<Revision>) -> Problem {
         "{}: the session does not lead under this token; nothing was changed",
         election.name
     );
-    let facts = Facts {
+    let extensions = ProblemExtensions {
         current_token: current.map(Revision::get),
-        ..Facts::default()
+        ..ProblemExtensions::default()
     };
-    Problem::new(Kind::NotLeader, detail).with(facts)
+    Problem::new(Kind::NotLeader, detail).with(extensions)
 }
 
 /// Proclaims the body as the leader's value.
@@ -364,49 +276,26 @@ pub(crate) async fn proclaim(
     )
     .await?;
     let prefix = election.prefix();
-    rest.check_lines(&caller, once(&prefix))?;
-    let (revision, proclaimed) = if election.kind == ResourceKind::PriorityElections {
-        let announced_value = sync::Candidate {
-            content_type: media_type,
-            value,
-            ..sync::Candidate::default()
-        };
-        let announced = rest
-            .handle
-            .run(
-                caller.identity(),
-                Announce::new(&prefix, term, announced_value.write()),
-            )
-            .await;
-        match announced.map_err(Problem::of_write)? {
-            (revision, AnnounceOutcome::Announced { leader }) => (revision, Ok(leader)),
-            (revision, AnnounceOutcome::NotLeader { term }) => (revision, Err(term)),
-        }
-    } else {
-        let proclaim = Proclaim {
-            prefix,
-            term,
-            value,
-            about: Some(about(&election, media_type)),
-        };
-        match rest
-            .handle
-            .run(caller.identity(), proclaim)
-            .await
-            .map_err(Problem::of_write)?
-        {
-            (revision, ProclaimOutcome::Proclaimed { leader }) => (revision, Ok(leader)),
-            (revision, ProclaimOutcome::NotLeader { leader }) => {
-                (revision, Err(leader.map(|kv| kv.create_revision)))
-            }
+    rest.check_wait_queues(&caller, once(&prefix))?;
+    let proclaim = Proclaim {
+        prefix,
+        term,
+        value,
+        about: Some(about(&election, media_type)),
+    };
+    let (revision, outcome) = rest
+        .handle
+        .run(caller.identity(), proclaim)
+        .await
+        .map_err(Problem::of_write)?;
+    let kv = match outcome {
+        ProclaimOutcome::Proclaimed { leader } => leader,
+        ProclaimOutcome::NotLeader { leader } => {
+            let current = leader.map(|kv| kv.create_revision);
+            return Err(not_leader(&election, current).seen_at(revision));
         }
     };
-    let kv = proclaimed.map_err(|current| not_leader(&election, current).seen_at(revision))?;
-    let ranking = Ranking {
-        term: Some(term),
-        ..ranking(&election, once(&kv))
-    };
-    let leader = Leader::of(rest.at(&caller, revision), &election, &ranking).await;
+    let leader = Leader::of(rest.at(&caller, revision), &election, &kv).await;
     Ok(reply(
         StatusCode::OK,
         revision,
@@ -421,35 +310,37 @@ pub(crate) async fn show(
     caller: Caller,
     election: Resource,
 ) -> Result<Response, Problem> {
-    rest.check_lines(&caller, once(&election.prefix()))?;
+    rest.check_wait_queues(&caller, once(&election.prefix()))?;
     let keys = rest
         .handle
         .keys(&caller, KeyRange::prefix(election.prefix()))
         .await
         .map_err(Problem::of_read)?;
-    let ranking = render(bytes_of(keys.iter()), || ranking(&election, keys.iter()));
+    let front = QueueFront::default().first(&keys, 1 + CANDIDATES_MAX);
     let revision = keys.revision();
-    let life = Leader::life(&rest, &ranking).await;
-    let mut shown = Election::of(rest.at(&caller, revision), &election, &ranking).await;
-    shown.leader = shown.leader.map(|leader| leader.with_life(life));
-    let candidates = candidates(&rest, &caller, &election, &ranking).await;
+    let leader = match front.first() {
+        Some(kv) => Some(Leader::with_expiry(rest.at(&caller, revision), &election, kv).await),
+        None => None,
+    };
+    let candidates = candidates(&rest, &caller, &election, &front).await;
     let state = ElectionState {
-        election: shown,
+        election: Election::new(&election, leader, keys.len(), revision),
         candidates,
     };
     Ok(reply(StatusCode::OK, revision, [], &state))
 }
 
-/// The waiting candidates for a document, up to its limit.
+/// The waiting candidates for a document, up to its limit. `front` has the oldest keys of the
+/// election, the leader first.
 pub(crate) async fn candidates(
     rest: &Rest,
     caller: &Identity,
     election: &Resource,
-    ranking: &Ranking,
+    front: &[&KeyValue],
 ) -> Vec<Candidate> {
     let mut candidates = Vec::new();
     let mut size = PageSize::default();
-    for kv in waiting_candidates(ranking).iter().take(CANDIDATES_MAX) {
+    for kv in front.iter().skip(1) {
         candidates.push(size.count(Candidate::of(rest, caller, election, kv).await));
         if size.is_full() {
             break;
@@ -459,36 +350,32 @@ pub(crate) async fn candidates(
 }
 
 impl Election {
-    async fn of(at: ReadAt<'_>, election: &Resource, ranking: &Ranking) -> Self {
+    /// `candidates` includes the leader.
+    fn new(
+        election: &Resource,
+        leader: Option<Leader>,
+        candidates: usize,
+        revision: Revision,
+    ) -> Self {
         Self {
             named: election.named(),
-            leader: Leader::of(at, election, ranking).await,
-            waiting: waiting_candidates(ranking).len(),
-            etcd_prefix: (election.kind == ResourceKind::Elections).then(|| election.etcd_name()),
-            revision: at.revision.get(),
+            leader,
+            waiting: candidates.saturating_sub(1),
+            etcd_prefix: election.etcd_name(),
+            revision: revision.get(),
         }
     }
 }
 
 impl Item for Election {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
-        // The oldest key and the number of keys describe a plain election.
-        let prefix = resource.prefix();
-        let is_plain = resource.kind == ResourceKind::Elections;
-        let range = if is_plain {
-            by_creation(&prefix).with_limit(1)
-        } else {
-            RangeRequest::new(KeyRange::prefix(prefix))
-        };
-        let read = at.range(range).await?;
-        let ranking = ranking(&resource, read.kvs.iter());
-        if ranking.line.is_empty() {
+        let oldest = by_creation(&resource.prefix()).with_limit(1);
+        let read = at.range(oldest).await?;
+        let Some(kv) = read.kvs.first() else {
             return Ok(None);
-        }
-        let mut election = Self::of(at, &resource, &ranking).await;
-        election.waiting += usize::try_from(read.count)
-            .unwrap_or(0)
-            .saturating_sub(read.kvs.len());
-        Ok(Some(election))
+        };
+        let leader = Leader::of(at, &resource, kv).await;
+        let count = usize::try_from(read.count).unwrap_or(0);
+        Ok(Some(Self::new(&resource, Some(leader), count, at.revision)))
     }
 }

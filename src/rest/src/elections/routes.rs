@@ -1,5 +1,4 @@
-//! Routes of elections. One macro declares them for both kinds of elections, because only their
-//! paths, names and examples differ.
+//! Routes of elections.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -22,233 +21,192 @@ use crate::request::resource::Resource;
 use crate::sessions::participation::{WithNewSession, WithOpenSession};
 use crate::state::Rest;
 
-/// Declares the routes of one kind of elections: an example of a name, the path of the list,
-/// operation ids, example bodies, and further parameters of the resignation.
-macro_rules! elections_of {
-    ($module:ident, $folder:ident, $example:tt, $elections:tt,
-     [$list:tt, $show:tt, $create:tt, $stand:tt, $candidacy:tt, $resign:tt, $proclaim:tt, $follow:tt], [$new:tt, $known:tt],
-     [$($leaving:tt)*]) => {
-        pub(crate) mod $module {
-            use super::*;
+list_of!(
+    list,
+    "/elections",
+    "listElections",
+    "elections",
+    Elections,
+    Election
+);
 
-            list_of!(list, $elections, $list, "elections", $folder, Election);
-
-            /// Shows the leader and the waiting candidates of an election. An election without
-            /// candidates has no leader.
-            #[utoipa::path(
-                get,
-                path = concat!($elections, "/{name}"),
-                operation_id = $show,
-                tag = "elections",
-                params(("name" = String, Path, description = "Its name; a slash in it is written %2F", example = $example)),
-                responses((status = 200, description = "The election, with or without a leader", body = ElectionState))
-            )]
-            pub(crate) async fn show(
-                State(rest): State<Rest>,
-                Call(caller, election): Call,
-            ) -> Result<Response, Problem> {
-                elections::show(rest, caller, election).await
-            }
-
-            /// Becomes a candidate with a new session, which ends with the candidacy. The candidacy
-            /// stays after the wait; wait for the leadership again with `GET …?wait=30s`.
-            #[utoipa::path(
-                post,
-                path = concat!($elections, "/{name}/candidates"),
-                operation_id = $create,
-                tag = "elections",
-                params(
-                    ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = $example),
-                    IfLock,
-                    IdempotencyKey,
-                ),
-                request_body(content = NewCandidateRequest, example = json!($new)),
-                responses(
-                    (status = 201, description = "The candidate leads", body = Candidacy, headers(
-                        ("Location" = String, description = "The candidacy"), ("ETag" = String, description = "The fencing token"),
-                    )),
-                    (status = 202, description = "The candidate waits", body = Candidacy),
-                    (status = 409, description = "`claim-lost`: the candidacy was withdrawn or its session ended during the wait"),
-                )
-            )]
-            pub(crate) async fn create(
-                WithNewSession(request): WithNewSession<NewCandidateRequest>,
-            ) -> Result<Response, Problem> {
-                elections::campaign(request).await
-            }
-
-            /// Becomes a candidate with an open session. A repetition finds the same candidacy, and
-            /// changes its value.
-            #[utoipa::path(
-                put,
-                path = concat!($elections, "/{name}/candidates/{session}"),
-                operation_id = $stand,
-                tag = "elections",
-                params(
-                    ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = $example),
-                    ("session" = String, Path, description = "An open session"),
-                    IfLock,
-                ),
-                request_body(content = CandidateRequest, example = json!($known)),
-                responses(
-                    (status = 201, description = "The candidate leads since this request", body = Candidacy, headers(
-                        ("Location" = String, description = "The candidacy"), ("ETag" = String, description = "The fencing token"),
-                    )),
-                    (status = 200, description = "The candidate led already, under the same token", body = Candidacy),
-                    (status = 202, description = "The candidate waits", body = Candidacy),
-                    (status = 404, description = "`session-not-found`"),
-                    (status = 409, description = "`claim-lost`: the candidacy was withdrawn or its session ended during the wait"),
-                )
-            )]
-            pub(crate) async fn stand(
-                WithOpenSession(request): WithOpenSession<CandidateRequest>,
-            ) -> Result<Response, Problem> {
-                elections::campaign(request).await
-            }
-
-            /// Shows a session's candidacy. With `wait` the answer comes as soon as the candidate
-            /// leads.
-            #[utoipa::path(
-                get,
-                path = concat!($elections, "/{name}/candidates/{session}"),
-                operation_id = $candidacy,
-                tag = "elections",
-                params(
-                    ("name" = String, Path, description = "Its name", example = $example),
-                    ("session" = String, Path, description = "The session"),
-                    ("wait" = Option<String>, Query, description = "Longest wait: up to `10m`"),
-                ),
-                responses(
-                    (status = 200, description = "The candidate leads or waits", body = Candidacy),
-                    (status = 404, description = "`claim-not-found`"),
-                )
-            )]
-            pub(crate) async fn candidacy(
-                State(rest): State<Rest>,
-                caller: Caller,
-                of: MemberPath,
-                query: Query,
-            ) -> Result<Response, Problem> {
-                elections::show_candidacy(rest, caller, of, query).await
-            }
-
-            /// Resigns from the leadership, or withdraws a waiting candidacy. With `If-Match` only
-            /// if the candidate leads under this token. A repetition is safe.
-            #[utoipa::path(
-                delete,
-                path = concat!($elections, "/{name}/candidates/{session}"),
-                operation_id = $resign,
-                tag = "elections",
-                params(
-                    ("name" = String, Path, description = "Its name", example = $example),
-                    ("session" = String, Path, description = "The session"),
-                    ("If-Match" = Option<String>, Header, description = "The fencing token in quotes"),
-                    $($leaving)*
-                ),
-                responses(
-                    (status = 204, description = "The session is not a candidate"),
-                    (status = 412, description = "`not-leader`: nothing was changed"),
-                )
-            )]
-            pub(crate) async fn resign(
-                State(rest): State<Rest>,
-                caller: Caller,
-                of: MemberPath,
-                query: Query,
-                headers: HeaderMap,
-            ) -> Result<Response, Problem> {
-                elections::resign(rest, caller, of, query, headers).await
-            }
-
-            /// Proclaims the bytes of the body as the leader's value, with the `Content-Type` of
-            /// the request. `If-Match` with the token proves that the caller leads.
-            #[utoipa::path(
-                put,
-                path = concat!($elections, "/{name}/value"),
-                operation_id = $proclaim,
-                tag = "elections",
-                params(
-                    ("name" = String, Path, description = "Its name", example = $example),
-                    ("If-Match" = String, Header, description = "The leader's fencing token in quotes"),
-                    IfLock,
-                ),
-                request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The value"),
-                responses(
-                    (status = 200, description = "The leader with its new value", body = Leader,
-                        headers(("ETag" = String, description = "The fencing token"))),
-                    (status = 412, description = "`not-leader`"),
-                    (status = 413, description = "`value-too-large`"),
-                    (status = 428, description = "`precondition-required`: without If-Match"),
-                )
-            )]
-            pub(crate) async fn proclaim(
-                Guarded(rest): Guarded,
-                Call(caller, election): Call,
-                headers: HeaderMap,
-                body: Body,
-            ) -> Result<Response, Problem> {
-                elections::proclaim(rest, caller, election, headers, body).await
-            }
-
-            /// Follows the leader and the candidates of an election.
-            ///
-            /// Events: `leader` (another candidate leads), `no-leader`, `proclaimed` (the leader's
-            /// value has changed), `candidates` (the waiting candidates have changed), `progress`
-            /// (no changes up to this revision), `reset` (the cursor is invalid; the current state
-            /// follows), `goaway` (the server stops; connect again). The first two events are the
-            /// current state. The id of an event is a cursor: send the last one in `Last-Event-ID`
-            /// or `cursor` to continue without gaps and repetitions.
-            #[utoipa::path(
-                get,
-                path = concat!($elections, "/{name}/events"),
-                operation_id = $follow,
-                tag = "elections",
-                params(
-                    ("name" = String, Path, description = "Its name", example = $example),
-                    ("cursor" = Option<String>, Query, description = "Id of the last received event"),
-                )
-            )]
-            pub(crate) async fn follow(election: Resource, subscription: Subscription) -> Result<Response, Problem> {
-                events::follow(election, subscription).await
-            }
-        }
-    };
+/// Shows the leader and the waiting candidates of an election. An election without
+/// candidates has no leader.
+#[utoipa::path(
+    get,
+    path = "/elections/{name}",
+    operation_id = "getElection",
+    tag = "elections",
+    params(("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "shards")),
+    responses((status = 200, description = "The election, with or without a leader", body = ElectionState))
+)]
+pub(crate) async fn show(
+    State(rest): State<Rest>,
+    Call(caller, election): Call,
+) -> Result<Response, Problem> {
+    elections::show(rest, caller, election).await
 }
 
-elections_of!(
-    plain_elections,
-    Elections,
-    "shards",
-    "/elections",
-    [
-        "listElections",
-        "getElection",
-        "createCandidacy",
-        "standForElection",
-        "getCandidacy",
-        "resignFromElection",
-        "proclaimValue",
-        "followElection"
-    ],
-    [{"ttl": "10s", "value": "10.0.0.7:8080"}, {"value": "10.0.0.7:8080"}],
-    []
-);
+/// Becomes a candidate with a new session, which ends with the candidacy. The candidacy
+/// stays after the wait; wait for the leadership again with `GET …?wait=30s`.
+#[utoipa::path(
+    post,
+    path = "/elections/{name}/candidates",
+    operation_id = "createCandidacy",
+    tag = "elections",
+    params(
+        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "shards"),
+        IfLock,
+        IdempotencyKey,
+    ),
+    request_body(content = NewCandidateRequest, example = json!({"ttl": "10s", "value": "10.0.0.7:8080"})),
+    responses(
+        (status = 201, description = "The candidate leads", body = Candidacy, headers(
+            ("Location" = String, description = "The candidacy"), ("ETag" = String, description = "The fencing token"),
+        )),
+        (status = 202, description = "The candidate waits", body = Candidacy),
+        (status = 409, description = "`claim-lost`: the candidacy was withdrawn or its session ended during the wait"),
+    )
+)]
+pub(crate) async fn create(
+    WithNewSession(request): WithNewSession<NewCandidateRequest>,
+) -> Result<Response, Problem> {
+    elections::campaign(request).await
+}
 
-elections_of!(
-    priority_elections,
-    PriorityElections,
-    "primary",
-    "/priority-elections",
-    [
-        "listPriorityElections",
-        "getPriorityElection",
-        "createPriorityCandidacy",
-        "standForPriorityElection",
-        "getPriorityCandidacy",
-        "resignFromPriorityElection",
-        "proclaimPriorityValue",
-        "followPriorityElection"
-    ],
-    [{"ttl": "10s", "value": "10.0.0.7:8080", "priority": 10}, {"value": "10.0.0.7:8080", "priority": 10}],
-    [("transfer_to" = Option<String>, Query, description = "Session of the next leader, which takes precedence over priorities"),]
-);
+/// Becomes a candidate with an open session. A repetition finds the same candidacy, and
+/// changes its value.
+#[utoipa::path(
+    put,
+    path = "/elections/{name}/candidates/{session}",
+    operation_id = "standForElection",
+    tag = "elections",
+    params(
+        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "shards"),
+        ("session" = String, Path, description = "An open session"),
+        IfLock,
+    ),
+    request_body(content = CandidateRequest, example = json!({"value": "10.0.0.7:8080"})),
+    responses(
+        (status = 201, description = "The candidate leads since this request", body = Candidacy, headers(
+            ("Location" = String, description = "The candidacy"), ("ETag" = String, description = "The fencing token"),
+        )),
+        (status = 200, description = "The candidate led already, under the same token", body = Candidacy),
+        (status = 202, description = "The candidate waits", body = Candidacy),
+        (status = 404, description = "`session-not-found`"),
+        (status = 409, description = "`claim-lost`: the candidacy was withdrawn or its session ended during the wait"),
+    )
+)]
+pub(crate) async fn stand(
+    WithOpenSession(request): WithOpenSession<CandidateRequest>,
+) -> Result<Response, Problem> {
+    elections::campaign(request).await
+}
+
+/// Shows a session's candidacy. With `wait` the response comes as soon as the candidate
+/// leads.
+#[utoipa::path(
+    get,
+    path = "/elections/{name}/candidates/{session}",
+    operation_id = "getCandidacy",
+    tag = "elections",
+    params(
+        ("name" = String, Path, description = "Its name", example = "shards"),
+        ("session" = String, Path, description = "The session"),
+        ("wait" = Option<String>, Query, description = "Longest wait: up to `10m`"),
+    ),
+    responses(
+        (status = 200, description = "The candidate leads or waits", body = Candidacy),
+        (status = 404, description = "`claim-not-found`"),
+    )
+)]
+pub(crate) async fn candidacy(
+    State(rest): State<Rest>,
+    caller: Caller,
+    of: MemberPath,
+    query: Query,
+) -> Result<Response, Problem> {
+    elections::show_candidacy(rest, caller, of, query).await
+}
+
+/// Resigns from the leadership, or withdraws a waiting candidacy. With `If-Match` only
+/// if the candidate leads under this token. A repetition is safe.
+#[utoipa::path(
+    delete,
+    path = "/elections/{name}/candidates/{session}",
+    operation_id = "resignFromElection",
+    tag = "elections",
+    params(
+        ("name" = String, Path, description = "Its name", example = "shards"),
+        ("session" = String, Path, description = "The session"),
+        ("If-Match" = Option<String>, Header, description = "The fencing token in quotes"),
+    ),
+    responses(
+        (status = 204, description = "The session is not a candidate"),
+        (status = 412, description = "`not-leader`: nothing was changed"),
+    )
+)]
+pub(crate) async fn resign(
+    State(rest): State<Rest>,
+    caller: Caller,
+    of: MemberPath,
+    query: Query,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    elections::resign(rest, caller, of, query, headers).await
+}
+
+/// Proclaims the bytes of the body as the leader's value, with the `Content-Type` of
+/// the request. `If-Match` with the token proves that the caller leads.
+#[utoipa::path(
+    put,
+    path = "/elections/{name}/value",
+    operation_id = "proclaimValue",
+    tag = "elections",
+    params(
+        ("name" = String, Path, description = "Its name", example = "shards"),
+        ("If-Match" = String, Header, description = "The leader's fencing token in quotes"),
+        IfLock,
+    ),
+    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The value"),
+    responses(
+        (status = 200, description = "The leader with its new value", body = Leader,
+            headers(("ETag" = String, description = "The fencing token"))),
+        (status = 412, description = "`not-leader`"),
+        (status = 413, description = "`value-too-large`"),
+        (status = 428, description = "`precondition-required`: without If-Match"),
+    )
+)]
+pub(crate) async fn proclaim(
+    Guarded(rest): Guarded,
+    Call(caller, election): Call,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    elections::proclaim(rest, caller, election, headers, body).await
+}
+
+/// Follows the leader and the candidates of an election.
+///
+/// Events: `leader` (another candidate leads), `no-leader`, `proclaimed` (the leader's
+/// value has changed), `candidates` (the waiting candidates have changed), `progress`
+/// (no changes up to this revision), `reset` (the cursor is invalid; the current state
+/// follows), `goaway` (the server stops; connect again). The first two events are the
+/// current state. The id of an event is a cursor: send the last one in `Last-Event-ID`
+/// or `cursor` to continue without gaps and repetitions.
+#[utoipa::path(
+    get,
+    path = "/elections/{name}/events",
+    operation_id = "followElection",
+    tag = "elections",
+    params(
+        ("name" = String, Path, description = "Its name", example = "shards"),
+        ("cursor" = Option<String>, Query, description = "Id of the last received event"),
+    )
+)]
+pub(crate) async fn follow(
+    election: Resource,
+    subscription: Subscription,
+) -> Result<Response, Problem> {
+    events::follow(election, subscription).await
+}

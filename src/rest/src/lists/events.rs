@@ -27,7 +27,7 @@ use utoipa::ToSchema;
 use crate::elections::Election;
 use crate::events::framing::{Awaited, Frame, Framing, Heartbeat, Source, respond};
 use crate::events::resume::{CursorReset, Progress, ResetReason, StreamStart};
-use crate::lists::{Item, name_of, no_lists, start_of};
+use crate::lists::{Item, name_of, start_of};
 use crate::locks::Lock;
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
@@ -138,11 +138,8 @@ pub(crate) async fn follow(
     })?;
     let since = StreamStart::of_request(&headers, &mut query)?;
     query.finish()?;
-    if namespace.is_verbatim() {
-        return Err(no_lists());
-    }
     let prefix = match kind {
-        Some(kind) => kind.names_in(&namespace).unwrap_or_default().into(),
+        Some(kind) => kind.names_in(&namespace).into(),
         None => namespace.session_records(),
     };
     let list = List {
@@ -310,7 +307,7 @@ impl ChangedNames {
 }
 
 impl ListStream {
-    /// Opens the stream. All refusals happen here, while the answer can still have a status.
+    /// Opens the stream. All refusals happen here, while the response can still have a status.
     async fn open(
         rest: Rest,
         list: List,
@@ -331,7 +328,7 @@ impl ListStream {
         }
         let heartbeat = Heartbeat::new(rest.draining.clone(), list.caller.expires_at());
         let mut heartbeat = heartbeat.while_readable(&rest.handle, &list.caller, range);
-        heartbeat.beat_at_least_every(PROGRESS_INTERVAL);
+        heartbeat.limit_heartbeat_interval(PROGRESS_INTERVAL);
         let since = since.check(rest.epoch(), rest.handle.revision());
         let changed = ChangedNames::default();
         let seen = Revision::ZERO;
@@ -371,7 +368,7 @@ impl ListStream {
 
     /// Renders a part of the list.
     async fn send_part(&mut self, from: Bytes, revision: Revision) -> Frame {
-        let _turn = self.rest.rendering.turn_to_read(&self.list.caller).await;
+        let _permit = self.rest.rendering.permit_to_read(&self.list.caller).await;
         let (part, next) = match self.list.part(&self.rest, from, revision).await {
             Ok(part) => part,
             Err(error) => return self.fail(error),
@@ -387,7 +384,7 @@ impl ListStream {
 
     /// Renders the changes, or as many as fit in an event.
     async fn send_changes(&mut self) -> Option<Frame> {
-        let _turn = self.rest.rendering.turn_to_read(&self.list.caller).await;
+        let _permit = self.rest.rendering.permit_to_read(&self.list.caller).await;
         self.due = Instant::now() + PACE;
         let names: Vec<Bytes> = self.changed.names.iter().take(ITEMS_MAX).cloned().collect();
         let revision = self.rest.handle.revision();
@@ -507,15 +504,15 @@ impl Source for ListStream {
             };
             let due = self.due;
             let has_changes = !self.changed.names.is_empty();
-            let has_room = self.changed.names.len() < CHANGED_MAX;
-            let news = async {
+            let has_capacity = self.changed.names.len() < CHANGED_MAX;
+            let update = async {
                 tokio::select! {
                     biased;
                     () = sleep_until(due), if has_changes => Wakeup::Due,
-                    message = stream.recv(), if has_room => Wakeup::Message(message),
+                    message = stream.recv(), if has_capacity => Wakeup::Message(message),
                 }
             };
-            let beat = self.heartbeat.wait_for(news).await;
+            let beat = self.heartbeat.wait_for(update).await;
             if matches!(beat, Awaited::Idle) {
                 stream.request_progress().await;
             }

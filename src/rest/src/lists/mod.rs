@@ -101,7 +101,7 @@ macro_rules! list_of {
 }
 pub(crate) use list_of;
 
-/// The answer with a page of resources of one kind. A page can have fewer entries than asked for,
+/// The response with a page of resources of one kind. A page can have fewer entries than asked for,
 /// even if more follow.
 pub(crate) async fn list<T: Item>(
     rest: &Rest,
@@ -110,7 +110,7 @@ pub(crate) async fn list<T: Item>(
     kind: ResourceKind,
     mut query: Query,
 ) -> Result<Response, Problem> {
-    let names = kind.names_in(namespace).ok_or_else(no_lists)?;
+    let names = kind.names_in(namespace);
     let begin = Bytes::from(names.clone() + &escape(&query.text("prefix")?.unwrap_or_default()));
     let page = Page::of(&mut query, &begin)?;
     query.finish()?;
@@ -120,7 +120,7 @@ pub(crate) async fn list<T: Item>(
         from: page
             .from
             .as_ref()
-            .map(|place| place.after.clone())
+            .map(|cursor| cursor.after.clone())
             .unwrap_or_default(),
         revision: page.revision(),
         limit: usize::try_from(page.limit).unwrap_or(usize::MAX),
@@ -186,18 +186,13 @@ pub(crate) fn fields<T: Item>(
     })
 }
 
-/// The problem of a namespace without lists.
-pub(crate) fn no_lists() -> Problem {
-    Problem::invalid("there are no lists in namespace \"-\", where names are etcd prefixes")
-}
-
 /// The resource to which an entry of [`ResourceKind::names_in`] belongs.
 pub(crate) fn resource_of(
     namespace: &Namespace,
     kind: ResourceKind,
     entry: &Entry,
 ) -> Option<Resource> {
-    let names_at = kind.names_in(namespace).map_or(0, |names| names.len());
+    let names_at = kind.names_in(namespace).len();
     let name = match entry {
         Entry::Folder { prefix, .. } => &prefix[names_at..prefix.len() - 1],
         Entry::Key(kv) => &kv.key[names_at..],

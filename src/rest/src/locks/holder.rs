@@ -9,7 +9,7 @@ use tokio::task::coop::consume_budget;
 use utoipa::ToSchema;
 
 use crate::problem::documents::{Holder, Mode};
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::resource::{Resource, claim_of_key};
 use crate::request::timestamp::Timestamp;
 use crate::sessions::record::SessionRecord;
@@ -58,19 +58,21 @@ impl Holder {
         // For queues with one holder at a time, the member has recorded the time since which the
         // first claim holds. A claim on a set is in the queues of all its locks.
         let whole = resource.prefix();
-        let lines = match resource.kind {
+        let wait_queues = match resource.kind {
             ResourceKind::RwLocks => vec![&whole[..]],
-            _ if record.keys.is_empty() => vec![line_of(&kv.key)],
+            _ if record.keys.is_empty() => vec![wait_queue_of(&kv.key)],
             _ => record
                 .keys
                 .iter()
-                .map(|key| line_of(key.as_bytes()))
+                .map(|key| wait_queue_of(key.as_bytes()))
                 .collect(),
         };
         let is_alone = permits.is_none() && mode != Some(Mode::Shared);
-        let first_since = lines
-            .into_iter()
-            .map(|line| rest.handle.locks().first_since(line, kv.create_revision));
+        let first_since = wait_queues.into_iter().map(|wait_queue| {
+            rest.handle
+                .locks()
+                .first_since(wait_queue, kv.create_revision)
+        });
         let first_since = first_since
             .collect::<Option<Vec<u64>>>()
             .filter(|_| is_alone);
@@ -90,7 +92,7 @@ impl Holder {
     }
 
     /// The same with the remaining lifetime of its session.
-    pub(crate) fn with_life(self, expires_in: Option<Span>) -> Self {
+    pub(crate) fn with_lifetime(self, expires_in: Option<ApiDuration>) -> Self {
         Self { expires_in, ..self }
     }
 }
@@ -140,23 +142,21 @@ fn permits_of(kind: ResourceKind, record: &ClaimRecord) -> Option<u32> {
     (kind == ResourceKind::Semaphores).then(|| record.permits.unwrap_or(1))
 }
 
-/// Names of the locks of a claim on a set. In namespace `-` they are etcd prefixes.
+/// Names of the locks of a claim on a set.
 pub(crate) fn locks_of(resource: &Resource, record: &ClaimRecord) -> Option<Vec<String>> {
-    let name = |key: &String| match claim_of_key(&resource.namespace, key.as_bytes()) {
-        Some((lock, _)) => Some(lock.name),
-        None => key.rsplit_once('/').map(|(name, _)| name.to_owned()),
-    };
+    let name =
+        |key: &String| claim_of_key(&resource.namespace, key.as_bytes()).map(|(lock, _)| lock.name);
     let is_set = resource.kind == ResourceKind::LockSets && !record.keys.is_empty();
     is_set.then(|| record.keys.iter().filter_map(name).collect())
 }
 
 /// The last part of a claim's key.
 pub(crate) fn session_of(kv: &KeyValue) -> String {
-    String::from_utf8_lossy(&kv.key[line_of(&kv.key).len()..]).into_owned()
+    String::from_utf8_lossy(&kv.key[wait_queue_of(&kv.key).len()..]).into_owned()
 }
 
 /// The part of a claim's key before the session, with its last slash.
-fn line_of(key: &[u8]) -> &[u8] {
+fn wait_queue_of(key: &[u8]) -> &[u8] {
     &key[..key
         .iter()
         .rposition(|byte| *byte == b'/')
@@ -164,7 +164,7 @@ fn line_of(key: &[u8]) -> &[u8] {
 }
 
 /// The name of a session; `None` if the read fails, because a missing name is no reason to refuse
-/// an answer.
+/// a response.
 pub(crate) async fn name_of_session(
     at: ReadAt<'_>,
     namespace: &Namespace,

@@ -1,17 +1,18 @@
-//! `If-Lock`: a write that happens only while a lock is held under a token.
+//! `If-Lock`: a write that happens only while a lock or a leadership is held under a token.
 //!
 //! ```text
 //! If-Lock: "nightly";token=18420          a list of strings with parameters (RFC 9651)
 //! ```
 //!
-//! Parameters are `token`, and `ns` for a lock outside the namespace of the path. The state machine
-//! checks the token together with the write: the first claim in the queue must have it, and must
-//! not be there only for a lock delay. So a holder that lost its lock during a pause cannot write,
-//! however late its write arrives.
+//! Parameters are `token`, `kind="election"` for the leader of an election, and `ns` for a lock
+//! outside the namespace of the path. The state machine checks the token together with the write:
+//! the first claim in the queue must have it, and must not be there only for a lock delay. So a
+//! holder that lost its lock during a pause cannot write, however late its write arrives.
 //!
 //! An operation takes the header if it has [`IfLock`] among its parameters and [`Guarded`] in its
 //! signature. All others refuse it.
 
+use api::ScopeKind;
 use axum::extract::{FromRequestParts, MatchedPath, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName};
@@ -22,7 +23,7 @@ use recipes::{GUARDS_MAX, Guard, ResourceKind};
 use utoipa::IntoParams;
 
 use crate::problem::documents::RequiredScope;
-use crate::problem::{Facts, Kind, Problem};
+use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::identify;
 use crate::request::path::Params;
 use crate::request::resource::Resource;
@@ -35,13 +36,17 @@ const IF_LOCK: HeaderName = HeaderName::from_static("if-lock");
 /// are any.
 pub(crate) struct Guarded(pub(crate) Rest);
 
+/// A lock or an election, and the fencing token that its holder must have.
+type Condition = (Resource, Revision);
+
 /// The header in the description of the API.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "only the description of the API needs it")]
 pub(crate) struct IfLock {
-    /// Writes only while the lock is held under this fencing token: `"nightly";token=18420`. A list
-    /// requires all its locks. Otherwise the answer is `fencing-token-stale` (412)
+    /// Writes only while the lock is held under this fencing token: `"nightly";token=18420`. For
+    /// the token of a leader: `"shards";kind="election";token=18430`. A list requires all its
+    /// locks. Otherwise the response is `fencing-token-stale` (412)
     #[param(rename = "If-Lock")]
     if_lock: Option<String>,
 }
@@ -75,17 +80,20 @@ impl FromRequestParts<Rest> for Guarded {
         let mut rest = rest.clone();
         if parts.headers.contains_key(IF_LOCK) {
             let namespace = Params::of(parts, &rest).await?.namespace()?;
-            let guards = if_lock(&parts.headers, &namespace)?;
+            let conditions = if_lock(&parts.headers, &namespace)?;
             let identity = identify(parts, &rest).await.map_err(Problem::of_read)?.0;
-            for Guard { prefix, .. } in &guards {
+            let mut guards = Vec::new();
+            for (resource, token) in conditions {
+                let prefix = resource.prefix();
                 let auth = rest.handle.auth();
-                let line = KeyRange::prefix(prefix.clone());
+                let wait_queue = KeyRange::prefix(prefix.clone());
                 let permitted = auth
-                    .with_catch_up(&identity, || auth.permit_read(&identity, &line))
+                    .with_catch_up(&identity, || auth.permit_read(&identity, &wait_queue))
                     .await;
-                permitted.map_err(|rejection| unreadable(rejection, prefix))?;
+                permitted.map_err(|rejection| unreadable(rejection, &resource))?;
+                guards.push(Guard { prefix, token });
             }
-            rest.check_lines(&identity, guards.iter().map(|guard| &guard.prefix))?;
+            rest.check_wait_queues(&identity, guards.iter().map(|guard| &guard.prefix))?;
             rest.handle = rest
                 .handle
                 .while_held(&guards)
@@ -96,15 +104,15 @@ impl FromRequestParts<Rest> for Guarded {
 }
 
 /// Parses the header. Locks without the parameter `ns` are in `namespace`.
-fn if_lock(headers: &HeaderMap, namespace: &Namespace) -> Result<Vec<Guard>, Problem> {
-    let mut guards = Vec::new();
+fn if_lock(headers: &HeaderMap, namespace: &Namespace) -> Result<Vec<Condition>, Problem> {
+    let mut conditions = Vec::new();
     for value in headers.get_all(IF_LOCK) {
         let text = value.to_str().map_err(|_| malformed())?;
         let mut rest = text.trim();
         loop {
-            let (guard, after) = guard(rest, namespace)?;
-            guards.push(guard);
-            if guards.len() > GUARDS_MAX {
+            let (condition, after) = condition(rest, namespace)?;
+            conditions.push(condition);
+            if conditions.len() > GUARDS_MAX {
                 return Err(Problem::invalid(format!(
                     "If-Lock may name at most {GUARDS_MAX} locks"
                 )));
@@ -116,23 +124,21 @@ fn if_lock(headers: &HeaderMap, namespace: &Namespace) -> Result<Vec<Guard>, Pro
             }
         }
     }
-    Ok(guards)
+    Ok(conditions)
 }
 
-/// The refusal of a caller that may not read the lock with these keys. It names the lock, because
+/// The refusal of a caller that may not read a lock or an election. It names that one, because
 /// the path names another resource.
-fn unreadable(rejection: Rejection, prefix: &[u8]) -> Problem {
+fn unreadable(rejection: Rejection, resource: &Resource) -> Problem {
     let problem = Problem::of_read(rejection);
     if problem.kind() != Kind::PermissionDenied {
         return problem;
     }
-    let keys = String::from_utf8_lossy(prefix)
-        .trim_end_matches('/')
-        .to_owned();
-    let missing = Some(RequiredScope::new("locks:read".to_owned(), keys));
-    problem.with(Facts {
+    let scope = format!("{}:read", ScopeKind::of(resource.kind).name());
+    let missing = Some(RequiredScope::new(scope, resource.etcd_name()));
+    problem.with(ProblemExtensions {
         missing,
-        ..Facts::default()
+        ..ProblemExtensions::default()
     })
 }
 
@@ -143,9 +149,10 @@ fn malformed() -> Problem {
 }
 
 /// Parses one member of the list. Returns it with the rest of the text.
-fn guard<'a>(text: &'a str, namespace: &Namespace) -> Result<(Guard, &'a str), Problem> {
+fn condition<'a>(text: &'a str, namespace: &Namespace) -> Result<(Condition, &'a str), Problem> {
     let (name, mut rest) = string(text).ok_or_else(malformed)?;
     let mut token = None;
+    let mut kind = ResourceKind::Locks;
     let mut namespace = namespace.clone();
     while let Some(parameter) = rest.trim_start().strip_prefix(';') {
         let (key, value) = parameter
@@ -156,6 +163,11 @@ fn guard<'a>(text: &'a str, namespace: &Namespace) -> Result<(Guard, &'a str), P
             "ns" => {
                 let (name, after) = string(value).ok_or_else(malformed)?;
                 namespace = Namespace::parse(&name)?;
+                after
+            }
+            "kind" => {
+                let (name, after) = string(value).ok_or_else(malformed)?;
+                kind = kind_of(&name)?;
                 after
             }
             "token" => {
@@ -174,14 +186,19 @@ fn guard<'a>(text: &'a str, namespace: &Namespace) -> Result<(Guard, &'a str), P
             }
         };
     }
-    let prefix = Resource::new(namespace, ResourceKind::Locks, &name)?.prefix();
-    Ok((
-        Guard {
-            prefix,
-            token: token.ok_or_else(malformed)?,
-        },
-        rest.trim_start(),
-    ))
+    let resource = Resource::new(namespace, kind, &name)?;
+    let token = token.ok_or_else(malformed)?;
+    Ok(((resource, token), rest.trim_start()))
+}
+
+fn kind_of(name: &str) -> Result<ResourceKind, Problem> {
+    match name {
+        "lock" => Ok(ResourceKind::Locks),
+        "election" => Ok(ResourceKind::Elections),
+        _ => Err(Problem::invalid(
+            r#"the kind in If-Lock must be "lock" or "election""#,
+        )),
+    }
 }
 
 /// Parses a string in quotes. Returns it with the rest of the text.
@@ -212,7 +229,12 @@ mod tests {
 
     fn guards(value: &'static str) -> Result<Vec<Guard>, Problem> {
         let headers = HeaderMap::from_iter([(IF_LOCK, HeaderValue::from_static(value))]);
-        if_lock(&headers, &Namespace::default())
+        let conditions = if_lock(&headers, &Namespace::default())?;
+        let guard = |(resource, token): Condition| Guard {
+            prefix: resource.prefix(),
+            token,
+        };
+        Ok(conditions.into_iter().map(guard).collect())
     }
 
     fn held(prefix: &'static str, token: i64) -> Guard {
@@ -234,8 +256,11 @@ mod tests {
             [held("/default/locks/a\"b/", 7), held("/shop/locks/c/", 8)]
         );
         assert_eq!(
-            guards(r#""/my/app";ns="-";token=9"#).unwrap(),
-            [held("/my/app/", 9)]
+            guards(r#""a";kind="election";token=9, "a";kind="lock";token=8"#).unwrap(),
+            [
+                held("/default/elections/a/", 9),
+                held("/default/locks/a/", 8)
+            ]
         );
         assert!(
             if_lock(&HeaderMap::new(), &Namespace::default())
@@ -257,6 +282,9 @@ mod tests {
             r#""orders";token=1 "x""#,
             r#""orders";token=1,"#,
             r#""/orders";token=1"#,
+            r#""orders";ns="-";token=1"#,
+            r#""orders";kind="queue";token=1"#,
+            r#""orders";kind=election;token=1"#,
             r#""ord"#,
             r#""";token=1"#,
         ] {
@@ -267,20 +295,16 @@ mod tests {
     #[test]
     fn claims_in_a_header_fuzzed() {
         let good = br#""orders";token=1842, "a\"b";ns="n" ; token=1"#.to_vec();
-        fuzz::run("claims in a header", vec![good], |input| {
-            let Ok(value) = HeaderValue::from_bytes(input) else {
-                return "no header".to_owned();
-            };
-            match if_lock(
-                &HeaderMap::from_iter([(IF_LOCK, value)]),
-                &Namespace::default(),
-            ) {
-                Ok(guards) => {
+        bolero::check!()
+            .with_generator(testkit::Edits::of([good]))
+            .for_each(|input| {
+                let Ok(value) = HeaderValue::from_bytes(input) else {
+                    return;
+                };
+                let headers = HeaderMap::from_iter([(IF_LOCK, value)]);
+                if let Ok(guards) = if_lock(&headers, &Namespace::default()) {
                     assert!(guards.len() <= GUARDS_MAX);
-                    guards.len().min(3).to_string()
                 }
-                Err(problem) => format!("{problem:?}"),
-            }
-        });
+            });
     }
 }

@@ -7,8 +7,8 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use model::Identity;
 use node::Claim;
-use recipes::names::{SessionId, escape};
-use recipes::{Place, ResourceKind};
+use recipes::names::SessionId;
+use recipes::{ClaimTarget, ResourceKind};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -19,13 +19,10 @@ use crate::state::Rest;
 
 /// Lifetime of a signed token. A client that holds a lock for longer reads its claim again, and
 /// gets a new token. Old keys must stay published for the same time.
-const LIFE_SECONDS: u64 = 3600;
+const LIFETIME_SECONDS: u64 = 3600;
 
 /// The resources of a claim, by names that are unique across namespaces. Locks and elections have
 /// their names for etcd clients.
-///
-/// In namespace `-`, a client can give any resource the name of a lock, and hold it while another
-/// client holds the lock. So only the kinds that wait in the line of the lock have `lock`.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 enum Held {
@@ -106,26 +103,19 @@ impl Held {
     /// The locks of a set come from the places of the claim, because clients can rewrite its
     /// record.
     fn of(resource: &Resource, claim: &Claim) -> Self {
-        let name = |place: &Place| {
-            Some(String::from_utf8_lossy(place.line().strip_suffix(b"/")?).into_owned())
-        };
-        let own = || {
-            format!(
-                "/{}/{}/{}",
-                resource.namespace.as_str(),
-                resource.kind.folder(),
-                escape(&resource.name)
-            )
+        let name = |target: &ClaimTarget| {
+            Some(String::from_utf8_lossy(target.wait_queue().strip_suffix(b"/")?).into_owned())
         };
         match resource.kind {
             ResourceKind::RwLocks => Self::ReadWrite {
                 rw_lock: resource.etcd_name(),
             },
-            // Each namespace has its own limit, even for the same line.
-            ResourceKind::Semaphores => Self::Permits { semaphore: own() },
+            ResourceKind::Semaphores => Self::Permits {
+                semaphore: resource.etcd_name(),
+            },
             ResourceKind::LockSets => Self::Set {
-                lock_set: own(),
-                locks: claim.places.iter().filter_map(name).collect(),
+                lock_set: resource.etcd_name(),
+                locks: claim.targets.iter().filter_map(name).collect(),
             },
             _ => Self::One {
                 lock: resource.etcd_name(),
@@ -154,7 +144,7 @@ impl Rest {
         let session = SessionId::of(claim.lease).to_string();
         let epoch = self.epoch().to_string();
         let iat = self.handle.wall_clock_ms() / 1000;
-        let exp = iat + LIFE_SECONDS;
+        let exp = iat + LIFETIME_SECONDS;
         keys.sign(&Claims {
             held: Held::of(resource, claim),
             mode,

@@ -32,7 +32,7 @@ where
     next(request).await
 }
 
-/// The answer to a request above a rate.
+/// The response to a request above a rate.
 pub(crate) fn refusal(detail: &str) -> Problem {
     Problem::new(Kind::TooManyRequests, detail).retry_after(RETRY_AFTER)
 }
@@ -78,7 +78,7 @@ mod tests {
             (Method::DELETE, "/semaphores/a/claims/1f"),
             (Method::DELETE, "/lock-sets/a/claims/1f"),
             (Method::DELETE, "/elections/a/candidates/1f"),
-            (Method::DELETE, "/priority-elections/a/candidates/1f"),
+            (Method::DELETE, "/elections/a/candidates/1f"),
             (Method::DELETE, "/double-barriers/a/parties/1f"),
             (Method::DELETE, "/groups/a/members/1f"),
             (Method::DELETE, "/cyclic-barriers/a/parties/1f"),

@@ -11,7 +11,7 @@ use recipes::ResourceKind;
 use recipes::names::{Namespace, escape};
 
 use crate::problem::documents::RequiredScope;
-use crate::problem::{Facts, Kind, Problem};
+use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::query::Query;
 
 impl RequiredScope {
@@ -79,11 +79,7 @@ impl RequiredScope {
             let sessions = String::from_utf8_lossy(&namespace.session_records()).into_owned();
             further_keys.extend(Some(sessions).filter(|_| callers != Callers::Readers));
         }
-        let keys = if namespace.is_verbatim() {
-            name
-        } else {
-            root + &resource
-        };
+        let keys = root + &resource;
         Some(Self {
             scope: format!("{}:{verb}", scope_kind.name()),
             keys,
@@ -163,12 +159,12 @@ impl IntoResponse for RequiredScope {
             "Bearer error=\"insufficient_scope\", scope=\"{}\"",
             self.scope
         );
-        let facts = Facts {
+        let extensions = ProblemExtensions {
             missing: Some(self),
-            ..Facts::default()
+            ..ProblemExtensions::default()
         };
         let mut response = Problem::new(Kind::PermissionDenied, detail)
-            .with(facts)
+            .with(extensions)
             .into_response();
         if let Ok(header) = HeaderValue::try_from(header) {
             response.headers_mut().insert(WWW_AUTHENTICATE, header);
@@ -193,8 +189,8 @@ mod tests {
             ("/v1/configs/shop/prod/clients/a", "folder clients/"),
             ("/v1/locks/a/claims/1f", "all keys of the session"),
             (
-                "/v1/ns/-/locks/a%2Fb/claims",
-                r#""a/b/", "/-/_meta/locks/a%2Fb/", "/-/_sessions/""#,
+                "/v1/ns/n/locks/a%2Fb/claims",
+                r#""/n/locks/a%2Fb/", "/n/_meta/locks/a%2Fb/", "/n/_sessions/""#,
             ),
         ] {
             let required = RequiredScope::of(
@@ -285,12 +281,6 @@ mod tests {
                 "a/b",
             ),
             (Callers::Readers, "/v1/watch?key=a", "kv:read", "a"),
-            (
-                Callers::Readers,
-                "/v1/ns/-/locks/a%2Fb",
-                "locks:read",
-                "a/b",
-            ),
             (
                 Callers::Participants,
                 "/v1/sessions",

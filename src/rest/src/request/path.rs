@@ -34,8 +34,8 @@ pub(crate) struct MemberPath {
     pub(crate) session: SessionId,
 }
 
-/// `…/queues/{name}/claims/{claim}`: a loan, `<message>.<token>`.
-pub(crate) struct LoanPath {
+/// `…/queues/{name}/claims/{claim}`: a delivery, `<message>.<token>`.
+pub(crate) struct DeliveryPath {
     pub(crate) resource: Resource,
     pub(crate) message: String,
     pub(crate) token: Revision,
@@ -122,11 +122,6 @@ impl<S: Send + Sync> FromRequestParts<S> for TenantPath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let namespace = Namespace::parse(Params::of(parts, state).await?.part("namespace"))?;
-        if namespace.is_verbatim() {
-            return Err(Problem::invalid(
-                "namespace \"-\" is the whole store; --quota-backend-bytes is its quota",
-            ));
-        }
         Ok(Self(namespace))
     }
 }
@@ -163,17 +158,17 @@ impl<S: Send + Sync> FromRequestParts<S> for MemberPath {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for LoanPath {
+impl<S: Send + Sync> FromRequestParts<S> for DeliveryPath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let params = Params::of(parts, state).await?;
-        let loan = params
+        let delivery = params
             .part("claim")
             .rsplit_once('.')
             .filter(|(message, _)| !message.is_empty());
-        let (message, token) = loan.ok_or_else(|| {
-            Problem::invalid("a loan is a message id and a token with a dot between them")
+        let (message, token) = delivery.ok_or_else(|| {
+            Problem::invalid("a delivery is a message id and a token with a dot between them")
         })?;
         let message = message.to_owned();
         let token = parse_token(token)?;

@@ -6,7 +6,6 @@
 //! semaphore          /<namespace>/semaphores/<name>/claims/<session>                          /<namespace>/_meta/semaphores/<name>
 //! set of locks       a lock's key for each                                                    /<namespace>/_meta/lock-sets/<name>/<session>
 //! election           /<namespace>/elections/<name>/<session>
-//! priority election  /<namespace>/priority-elections/<name>/{candidates/<session>, leader}
 //! barrier            /<namespace>/barriers/<name>
 //! double barrier     /<namespace>/double-barriers/<name>/{waiters/<session>, ready}
 //! cyclic barrier     /<namespace>/cyclic-barriers/<name>/{parties/<session>, generation}
@@ -16,16 +15,13 @@
 //! schedule           /<namespace>/schedules/<name>
 //! metadata           /<namespace>/_meta/<folder>/<name>/…
 //! ```
-//!
-//! In namespace `-` a name is an etcd prefix: the part of the key before `/<session>`,
-//! `/{read,write,shared}` or `/claims`.
 
 use bytes::Bytes;
 use model::KeyRange;
 use node::Claimable;
 use percent_encoding::percent_decode_str;
+use recipes::ResourceKind;
 use recipes::names::{Namespace, SessionId, check_name, escape};
-use recipes::{ClaimRecord, ResourceKind, lists_keys};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -63,26 +59,10 @@ impl Resource {
         name: &str,
     ) -> Result<Self, Problem> {
         check_name(name)?;
-        if namespace.is_verbatim() && !kind.may_be_verbatim() {
-            return Err(Problem::invalid(format!(
-                "there are no {} in namespace \"-\"",
-                kind.folder()
-            )));
-        }
-        let is_reserved =
-            |prefix: &[u8]| lists_keys(prefix) || prefix.starts_with(&namespace.keys());
-        if namespace.is_verbatim() && is_reserved(format!("{name}/").as_bytes()) {
+        if name.starts_with('/') {
             return Err(Problem::invalid(
-                "Quorate stores its own lock data below this prefix: choose another name",
+                "a name does not begin with \"/\"; for a raw key prefix, use etcd's API under /v3",
             ));
-        }
-        if name.starts_with('/') && !namespace.is_verbatim() {
-            let mut detail = "a name does not begin with \"/\"".to_owned();
-            if kind.may_be_verbatim() {
-                let elsewhere = format!("/v1/ns/-/{}/{}", kind.folder(), escape_in_path(name));
-                detail += &format!("; in namespace \"-\" names are etcd prefixes: {elsewhere}");
-            }
-            return Err(Problem::invalid(detail));
         }
         Ok(Self {
             namespace,
@@ -93,9 +73,6 @@ impl Resource {
 
     /// The name for etcd clients.
     pub(crate) fn etcd_name(&self) -> String {
-        if self.namespace.is_verbatim() {
-            return self.name.clone();
-        }
         format!(
             "/{}/{}/{}",
             self.namespace.as_str(),
@@ -161,7 +138,6 @@ impl Resource {
                 limit: self.record(),
             },
             ResourceKind::LockSets => Claimable::Set { records: prefix },
-            ResourceKind::PriorityElections => Claimable::Ranked { prefix },
             _ => Claimable::Mutex { prefix },
         }
     }
@@ -190,16 +166,16 @@ impl Resource {
 /// `None` for other keys.
 pub(crate) fn claim_of_key(namespace: &Namespace, key: &[u8]) -> Option<(Resource, SessionId)> {
     let key = std::str::from_utf8(key).ok()?;
-    let (line, session) = key.rsplit_once('/')?;
+    let (wait_queue, session) = key.rsplit_once('/')?;
     let session = SessionId::parse(session).ok()?;
-    let line = line.strip_prefix(&format!("/{}/", namespace.as_str()))?;
-    let (kind, name, part) = match line.strip_prefix("_meta/") {
+    let wait_queue = wait_queue.strip_prefix(&format!("/{}/", namespace.as_str()))?;
+    let (kind, name, part) = match wait_queue.strip_prefix("_meta/") {
         Some(meta) => {
             let (kind, name) = meta.split_once('/')?;
             (kind, name, "_meta")
         }
         None => {
-            let (kind, rest) = line.split_once('/')?;
+            let (kind, rest) = wait_queue.split_once('/')?;
             let (name, part) = rest.split_once('/').unwrap_or((rest, ""));
             (kind, name, part)
         }
@@ -210,7 +186,6 @@ pub(crate) fn claim_of_key(namespace: &Namespace, key: &[u8]) -> Option<(Resourc
         ResourceKind::RwLocks => matches!(part, "read" | "write"),
         ResourceKind::Semaphores => part == "claims",
         ResourceKind::LockSets => part == "_meta",
-        ResourceKind::PriorityElections => part == "candidates",
         _ => false,
     };
     let name = percent_decode_str(name)
@@ -225,40 +200,6 @@ pub(crate) fn claim_of_key(namespace: &Namespace, key: &[u8]) -> Option<(Resourc
         },
         session,
     ))
-}
-
-/// The resource of a session's claim or candidacy in namespace `-`; `None` for other keys. There
-/// the key does not show the kind of a resource, but its record does: a candidacy has none.
-pub(crate) fn claimed_verbatim(
-    key: &[u8],
-    record: &ClaimRecord,
-    session: SessionId,
-) -> Option<Resource> {
-    let namespace = Namespace::verbatim();
-    let name = std::str::from_utf8(key)
-        .ok()?
-        .strip_suffix(&format!("/{session}"))?;
-    let (kind, name) = if let Some(own) = name.strip_prefix(&format!("/{}/", namespace.as_str())) {
-        let (kind, name) = own.strip_prefix("_meta/")?.split_once('/')?;
-        let kind = [ResourceKind::RwLocks, ResourceKind::LockSets]
-            .into_iter()
-            .find(|known| known.folder() == kind)?;
-        (
-            kind,
-            percent_decode_str(name).decode_utf8().ok()?.into_owned(),
-        )
-    } else if *record == ClaimRecord::default() {
-        (ResourceKind::Elections, name.to_owned())
-    } else if let Some(name) = name.strip_suffix("/claims") {
-        (ResourceKind::Semaphores, name.to_owned())
-    } else {
-        (ResourceKind::Locks, name.to_owned())
-    };
-    Some(Resource {
-        namespace,
-        kind,
-        name,
-    })
 }
 
 #[cfg(test)]
@@ -279,43 +220,15 @@ mod tests {
             named("default", ResourceKind::Locks, "orders").prefix(),
             "/default/locks/orders/"
         );
-        let verbatim = named("-", ResourceKind::Locks, "/my/app");
-        assert_eq!(
-            (verbatim.etcd_name().as_str(), verbatim.url()),
-            ("/my/app", "/v1/ns/-/locks/%2Fmy%2Fapp".into())
-        );
-    }
-
-    #[test]
-    fn no_lock_has_its_keys_among_the_records_of_claims() {
-        for name in [
-            "/a/_meta/rw-locks/x",
-            "/a/_meta/lock-sets",
-            "/-",
-            "/-/_meta/elections/x",
-        ] {
-            assert!(
-                Resource::new(Namespace::parse("-").unwrap(), ResourceKind::Locks, name).is_err(),
-                "{name}"
-            );
-        }
     }
 
     /// A user of etcd would otherwise get another lock without noticing.
     #[test]
-    fn a_name_that_begins_with_a_slash_is_for_the_namespace_of_etcds_prefixes() {
+    fn a_name_that_begins_with_a_slash_is_refused() {
         for kind in ResourceKind::ALL {
             let problem = Resource::new(Namespace::default(), kind, "/my/app").unwrap_err();
-            assert_eq!(
-                problem.detail().contains("/v1/ns/-/"),
-                kind.may_be_verbatim(),
-                "{}",
-                problem.detail()
-            );
+            assert!(problem.detail().contains("/v3"), "{}", problem.detail());
         }
-        assert!(
-            Resource::new(Namespace::parse("-").unwrap(), ResourceKind::Barriers, "a").is_err()
-        );
     }
 
     #[test]
@@ -349,10 +262,6 @@ mod tests {
             ),
             (ResourceKind::LockSets, "/default/_meta/lock-sets/a%2Fb/1f"),
             (ResourceKind::Elections, "/default/elections/a%2Fb/1f"),
-            (
-                ResourceKind::PriorityElections,
-                "/default/priority-elections/a%2Fb/candidates/1f",
-            ),
         ] {
             let claim = Some((named("default", kind, "a/b"), session));
             assert_eq!(claim_of_key(&namespace, key.as_bytes()), claim, "{key}");

@@ -12,7 +12,7 @@ use serde::Serialize;
 use tokio::task::coop::consume_budget;
 use utoipa::ToSchema;
 
-use crate::request::resource::{Resource, claim_of_key, claimed_verbatim};
+use crate::request::resource::{Resource, claim_of_key};
 use crate::state::ReadAt;
 
 /// Maximum number of claims in the document of a session, and in its stream. Only root can attach
@@ -121,23 +121,8 @@ pub(crate) async fn claimed_resources(
     let mut claims: Vec<(Bytes, Resource)> = Vec::new();
     for key in at.rest.handle.leases().keys(session.lease()) {
         consume_budget().await;
-        let found = if namespace.is_verbatim() {
-            let record = record_of(at, key.clone()).await;
-            in_records.extend(
-                record
-                    .keys
-                    .iter()
-                    .chain(&record.shared)
-                    .cloned()
-                    .map(Bytes::from),
-            );
-            claimed_verbatim(&key, &record, session)
-        } else {
-            claim_of_key(namespace, &key)
-                .filter(|(_, of)| *of == session)
-                .map(|(resource, _)| resource)
-        };
-        let Some(resource) = found else { continue };
+        let found = claim_of_key(namespace, &key).filter(|(_, of)| *of == session);
+        let Some((resource, _)) = found else { continue };
         if resource.kind == ResourceKind::LockSets {
             in_records.extend(
                 record_of(at, key.clone())

@@ -27,7 +27,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use model::{KeyRange, Rejection, Revision, Right};
-use node::{Claim, DisconnectGrace, MemoryReservation, SessionChange, SessionFact, SessionFeed};
+use node::{Claim, DisconnectGrace, MemoryReservation, SessionChange, SessionEvent, SessionFeed};
 use recipes::ResourceKind;
 use recipes::names::{Namespace, SessionId};
 use serde::Serialize;
@@ -54,7 +54,7 @@ use crate::state::Rest;
 const CLAIM_BYTES: usize = 1024;
 
 /// Pause before the stream reads the claims again that it could not follow.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The end of a claim or a candidacy.
 #[derive(Debug, Serialize, ToSchema)]
@@ -188,13 +188,13 @@ pub(crate) async fn follow(
     let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at());
     let heartbeat = if caller.owns(&info.owner) {
         heartbeat.while_permitted(&rest.handle, &caller, own, |rights, record| {
-            rights.may_take_part(record.start())
+            rights.may_participate(record.start())
         })
     } else {
         heartbeat.while_permitted(&rest.handle, &caller, own, |rights, record| {
             rights
                 .may(Right::Read, record)
-                .and_then(|()| rights.may_take_part(record.start()))
+                .and_then(|()| rights.may_participate(record.start()))
         })
     };
     let mut events = SessionEvents {
@@ -269,7 +269,7 @@ impl Drop for SessionEvents {
         let rest = self.rest.clone();
         let caller = self.caller.clone();
         tokio::spawn(async move {
-            let _turn = rest.rendering.turn_to_read(&caller).await;
+            let _permit = rest.rendering.permit_to_read(&caller).await;
             yield_now().await;
             drop(kept);
         });
@@ -295,7 +295,7 @@ impl KnownClaim {
             ResourceKind::LockSets | ResourceKind::RwLocks
         ) {
             once(claim.record.clone())
-                .chain(claim.places.iter().map(|place| place.key(claim.lease)))
+                .chain(claim.targets.iter().map(|target| target.key(claim.lease)))
                 .collect()
         } else {
             Vec::new()
@@ -328,11 +328,11 @@ impl KnownClaim {
 
 /// A reason to read claims again.
 enum Trigger {
-    Fact(Option<SessionFact>),
+    Event(Option<SessionEvent>),
     Decided(Resource),
     /// The member no longer follows a waiting claim, so the stream would miss its grant.
     Unfollowed(Resource),
-    /// The end of [`RETRY_PAUSE`].
+    /// The end of [`RETRY_BACKOFF`].
     Retry,
 }
 
@@ -350,7 +350,7 @@ impl Source for SessionEvents {
             let trigger = async {
                 tokio::select! {
                     Some(trigger) = decisions.next() => trigger,
-                    fact = feed.recv() => Trigger::Fact(fact),
+                    event = feed.recv() => Trigger::Event(event),
                 }
             };
             match self.heartbeat.wait_for(trigger).await {
@@ -376,13 +376,15 @@ impl SessionEvents {
                 self.has_retry = false;
                 self.read_claims(|_, known| known.is_unfollowed).await;
             }
-            Trigger::Fact(Some(SessionFact::Changed(change))) => self.handle_change(&change).await,
-            Trigger::Fact(Some(SessionFact::Shortened { remaining })) => {
+            Trigger::Event(Some(SessionEvent::Changed(change))) => {
+                self.handle_change(&change).await
+            }
+            Trigger::Event(Some(SessionEvent::Shortened { remaining })) => {
                 self.renew_once(remaining).await
             }
-            Trigger::Fact(Some(SessionFact::TtlChanged { .. })) => self.set_interval(),
-            Trigger::Fact(Some(SessionFact::Ended)) => self.end(),
-            Trigger::Fact(None) => self.resume().await,
+            Trigger::Event(Some(SessionEvent::TtlChanged { .. })) => self.set_interval(),
+            Trigger::Event(Some(SessionEvent::Ended)) => self.end(),
+            Trigger::Event(None) => self.resume().await,
         }
         // After a refusal, the client gets the reason when it connects again.
         let _ = self.count_claims();
@@ -419,7 +421,7 @@ impl SessionEvents {
                 .as_ref()
                 .map(|grace| seconds(grace.seconds()) / 4);
             self.heartbeat
-                .beat_at_least_every(of_grace.unwrap_or(Duration::MAX).min(seconds(ttl) / 3));
+                .limit_heartbeat_interval(of_grace.unwrap_or(Duration::MAX).min(seconds(ttl) / 3));
         }
     }
 
@@ -535,7 +537,7 @@ impl SessionEvents {
         &mut self,
         is_touched: impl Fn(&Resource, &KnownClaim) -> bool,
     ) -> Result<(), node::Error> {
-        let _turn = self.rest.rendering.turn_to_read(&self.caller).await;
+        let _permit = self.rest.rendering.permit_to_read(&self.caller).await;
         // The end of a session has an event of its own.
         if self.has_ended() {
             return Ok(());
@@ -602,10 +604,8 @@ impl SessionEvents {
             ));
         }
         self.claims.insert(resource.url(), now);
-        // The keys of a priority election change when a candidate becomes the leader, so it needs
-        // no future.
-        let is_followed = claim.places.is_empty()
-            || known.is_some_and(|known| known.token == claim.token && !known.is_unfollowed);
+        let is_followed =
+            known.is_some_and(|known| known.token == claim.token && !known.is_unfollowed);
         if !claim.is_held() && !is_followed {
             let handle = self.rest.handle.clone();
             let caller = self.caller.identity();
@@ -646,7 +646,7 @@ impl SessionEvents {
         self.retry_later(resource);
     }
 
-    /// Reads a known claim again within [`RETRY_PAUSE`].
+    /// Reads a known claim again within [`RETRY_BACKOFF`].
     fn retry_later(&mut self, resource: &Resource) {
         let Some(known) = self.claims.get_mut(&resource.url()) else {
             return;
@@ -654,7 +654,7 @@ impl SessionEvents {
         known.is_unfollowed = true;
         if !std::mem::replace(&mut self.has_retry, true) {
             self.decisions
-                .push(Box::pin(sleep(RETRY_PAUSE).map(|()| Trigger::Retry)));
+                .push(Box::pin(sleep(RETRY_BACKOFF).map(|()| Trigger::Retry)));
         }
     }
 

@@ -59,7 +59,7 @@ pub(crate) async fn list(
     query.finish()?;
     let range = match &page.from {
         None => KeyRange::prefix(prefix.clone()),
-        Some(place) => after(&prefix, &place.after),
+        Some(cursor) => after(&prefix, &cursor.after),
     };
     let request = RangeRequest::new(range)
         .with_limit(page.limit)
@@ -72,7 +72,7 @@ pub(crate) async fn list(
     let revision = page
         .from
         .as_ref()
-        .map_or(read.revision, |place| place.revision);
+        .map_or(read.revision, |cursor| cursor.revision);
     let last = read
         .kvs
         .last()
@@ -138,12 +138,12 @@ async fn show_some(
     let revision = rest.handle.revision();
     let mut items = Vec::new();
     for (at, id) in ids.into_iter().enumerate() {
-        let life = lifetimes
+        let lifetime = lifetimes
             .as_ref()
             .map(|lifetimes| lifetimes.get(at).copied().flatten());
-        // Without an answer of the leader, a session counts as alive if this member has its lease.
+        // Without a response of the leader, a session counts as alive if this member has its lease.
         let ttl = rest.handle.leases().ttl_for(caller, id.lease());
-        let Some(ttl) = ttl.filter(|_| life != Some(None) && is_of(rest, namespace, id)) else {
+        let Some(ttl) = ttl.filter(|_| lifetime != Some(None) && is_of(rest, namespace, id)) else {
             continue;
         };
         let record = rest
@@ -162,7 +162,7 @@ async fn show_some(
             revision,
         );
         items.push(Session {
-            expires_in: life.flatten().map(remaining),
+            expires_in: lifetime.flatten().map(remaining),
             ..session
         });
     }
@@ -176,11 +176,7 @@ async fn show_some(
 
 /// Whether a lease has keys in the namespace, such as the record of a session.
 fn is_of(rest: &Rest, namespace: &Namespace, id: SessionId) -> bool {
-    let prefix = if namespace.is_verbatim() {
-        Bytes::new()
-    } else {
-        namespace.keys()
-    };
+    let prefix = namespace.keys();
     rest.handle.leases().has_key_below(id.lease(), &prefix)
 }
 

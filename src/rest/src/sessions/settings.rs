@@ -9,7 +9,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use crate::problem::Problem;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::sessions::record::{SessionRecord, TEXT_BYTES_MAX};
 
 /// Default TTL of a session: short, so that the claims of a crashed client end soon.
@@ -28,7 +28,7 @@ const LABELS_MAX: usize = 64;
 pub(crate) struct SessionRequest {
     /// Lifetime without a keepalive: `1ms` to `8760h`, raised to whole seconds, and to at least 1.5
     /// election timeouts. Default `10s`.
-    pub(crate) ttl: Option<Span>,
+    pub(crate) ttl: Option<ApiDuration>,
     /// Name for people: at most 256 bytes.
     pub(crate) name: Option<String>,
     /// Labels for people and tools: at most 64, with at most 256 bytes each.
@@ -36,11 +36,11 @@ pub(crate) struct SessionRequest {
     /// Lifetime after the end of the session's last event stream, unless a keepalive or a new
     /// stream follows: `0s` to the TTL, in whole seconds. Without it, the end of a stream does not
     /// matter.
-    pub(crate) disconnect_grace: Option<Span>,
+    pub(crate) disconnect_grace: Option<ApiDuration>,
     /// Time for which the session's locks stay taken after it has expired, because its client may
     /// only be paused: up to `60s`, in whole seconds. Released locks, and locks of a closed
     /// session, are free at once. Default `0s`.
-    pub(crate) lock_delay: Option<Span>,
+    pub(crate) lock_delay: Option<ApiDuration>,
 }
 
 impl SessionRequest {
@@ -84,20 +84,16 @@ impl SessionRequest {
 }
 
 /// A TTL in whole seconds.
-pub(crate) fn ttl_seconds(ttl: Span) -> Result<i64, Problem> {
+pub(crate) fn ttl_seconds(ttl: ApiDuration) -> Result<i64, Problem> {
     let ttl = ttl.within("ttl", Duration::from_millis(1), TTL_MAX)?;
     Ok(i64::try_from(whole_seconds(ttl)).expect("the longest TTL is a year"))
 }
 
 /// Checks a lock delay; `None` if it is zero.
-fn lock_delay(span: Span, namespace: &Namespace) -> Result<Option<LockDelay>, Problem> {
+fn lock_delay(span: ApiDuration, namespace: &Namespace) -> Result<Option<LockDelay>, Problem> {
     let longest = Duration::from_secs(LOCK_DELAY_SECONDS_MAX.into());
     let seconds = whole_seconds(span.within("lock_delay", Duration::ZERO, longest)?);
-    let Some(locks) = ResourceKind::Locks.names_in(namespace) else {
-        return Err(Problem::invalid(
-            "lock_delay needs a namespace other than \"-\"",
-        ));
-    };
+    let locks = ResourceKind::Locks.names_in(namespace);
     let seconds = u32::try_from(seconds).expect("the longest delay is a minute");
     Ok((seconds > 0).then_some(LockDelay { seconds, locks }))
 }
@@ -177,7 +173,5 @@ mod tests {
         );
         assert_eq!(delay(r#"{"lock_delay":"0s"}"#), None);
         assert!(check(r#"{"lock_delay":"61s"}"#).is_err());
-        let request: SessionRequest = serde_json::from_str(r#"{"lock_delay":"1s"}"#).unwrap();
-        assert!(request.check(&Namespace::parse("-").unwrap()).is_err());
     }
 }

@@ -5,9 +5,15 @@ use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::support::{Answer, Client, Issuer, joined, seconds, secured};
+use crate::support::{Client, Issuer, TestResponse, joined, seconds, secured};
 
-async fn call(client: Client, token: &str, method: Method, path: &str, document: &str) -> Answer {
+async fn call(
+    client: Client,
+    token: &str,
+    method: Method,
+    path: &str,
+    document: &str,
+) -> TestResponse {
     let headers = [
         ("authorization", token),
         ("content-type", "application/json"),
@@ -17,13 +23,15 @@ async fn call(client: Client, token: &str, method: Method, path: &str, document:
     } else {
         &headers[..]
     };
-    client.ask(method, path, headers, document.to_owned()).await
+    client
+        .send_request(method, path, headers, document.to_owned())
+        .await
 }
 
 #[tokio::test]
-async fn a_token_is_limited_to_its_scopes_and_places() {
+async fn a_token_is_limited_to_its_scopes_and_prefixes() {
     let issuer = Issuer::of("pay");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     assert_eq!(
         client
@@ -111,7 +119,7 @@ async fn a_token_is_limited_to_its_scopes_and_places() {
 #[tokio::test]
 async fn a_session_is_its_subjects_alone() {
     let issuer = Issuer::of("pay");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     let own = issuer.token("a", "locks:acquire");
     let other = issuer.token("b", "locks:acquire");
@@ -163,7 +171,7 @@ async fn a_session_is_its_subjects_alone() {
 #[tokio::test]
 async fn claims_outlive_the_token() {
     let issuer = Issuer::of("pay");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     let token = issuer.token("a", "locks:acquire kv:read");
     let claimed = call(
@@ -236,16 +244,16 @@ async fn claims_outlive_the_token() {
 #[tokio::test]
 async fn a_ticket_opens_a_stream_without_a_token() {
     let issuer = Issuer::of("pay");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     let stream = "/v1/watch?prefix=%2Fpay%2Fkv%2F";
-    let asked = json!({"stream": stream}).to_string();
+    let request = json!({"stream": stream}).to_string();
     client
-        .post("/v1/stream-tickets", &asked)
+        .post("/v1/stream-tickets", &request)
         .await
         .problem(401, "unauthenticated");
     let token = issuer.token("a", "kv:read");
-    let ticket = call(client, &token, Method::POST, "/v1/stream-tickets", &asked)
+    let ticket = call(client, &token, Method::POST, "/v1/stream-tickets", &request)
         .await
         .expect(201);
     let url = ticket["url"].as_str().expect("a URL");
@@ -264,8 +272,8 @@ async fn a_ticket_opens_a_stream_without_a_token() {
         .await
         .problem(401, "unauthenticated");
     // The ticket opens no stream that the token could not.
-    let asked = json!({"stream": "/v1/watch?prefix="}).to_string();
-    let ticket = call(client, &token, Method::POST, "/v1/stream-tickets", &asked)
+    let request = json!({"stream": "/v1/watch?prefix="}).to_string();
+    let ticket = call(client, &token, Method::POST, "/v1/stream-tickets", &request)
         .await
         .expect(201);
     let url = ticket["url"].as_str().expect("a URL");
@@ -279,7 +287,7 @@ async fn a_ticket_opens_a_stream_without_a_token() {
 #[tokio::test]
 async fn a_token_that_only_takes_part_unlocks_and_proclaims_with_the_services_of_etcd() {
     let issuer = Issuer::of("pay");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let [own, other] =
         ["a", "b"].map(|subject| issuer.token(subject, "locks:acquire elections:acquire"));
     let post = async |token: &str, path: &str, document: Value| {
@@ -343,40 +351,44 @@ async fn a_token_that_only_takes_part_unlocks_and_proclaims_with_the_services_of
     member.stop().await;
 }
 
+async fn etcd_lock(client: Client, token: &str, name: &str) -> TestResponse {
+    let request = json!({"name": STANDARD.encode(name)}).to_string();
+    call(client, token, Method::POST, "/v3/lock/lock", &request).await
+}
+
 #[tokio::test]
-async fn an_admin_of_a_prefix_of_keys_breaks_claims_there() {
-    let issuer = Issuer::of("-");
-    let member = secured(issuer.believed()).await;
+async fn a_token_with_keys_takes_an_etcd_lock_that_only_an_admin_breaks() {
+    let issuer = Issuer::of("pay").with_raw_keys();
+    let member = secured(issuer.access_tokens()).await;
     let client = member.client;
-    let place = json!({"ns": "-", "prefix": "jobs"});
-    let [holder, admin] =
-        ["locks:acquire", "locks:admin"].map(|scope| issuer.token_in(&place, scope, scope, 600));
-    let name = json!({"name": STANDARD.encode("jobs")}).to_string();
-    let held = call(client, &holder, Method::POST, "/v3/lock/lock", &name)
-        .await
-        .expect(200);
-    let key = String::from_utf8(STANDARD.decode(held["key"].as_str().unwrap()).unwrap()).unwrap();
-    let claim = format!(
-        "/v1/ns/-/locks/jobs/claims/{}",
-        key.strip_prefix("jobs/").unwrap()
-    );
-    let force = format!("{claim}?force=true");
-    call(client, &holder, Method::DELETE, &force, "")
-        .await
-        .problem(403, "permission-denied");
-    call(client, &admin, Method::DELETE, &force, "")
-        .await
-        .expect(204);
-    call(client, &admin, Method::GET, &claim, "")
-        .await
-        .problem(404, "claim-not-found");
+    let token = |subject, scope| issuer.token_in(&json!({"keys": "jobs/"}), subject, scope, 600);
+    let holder = token("holder", "locks:acquire");
+    let rival = token("rival", "locks:acquire");
+    let admin = token("admin", "locks:admin");
+    etcd_lock(client, &holder, "other").await.expect(403);
+    let held = etcd_lock(client, &holder, "jobs/a").await.expect(200);
+    let key = json!({"key": held["key"]}).to_string();
+    let post = async |token, path| call(client, token, Method::POST, path, &key).await;
+    post(&holder, "/v3/kv/deleterange").await.expect(403);
+    post(&rival, "/v3/lock/unlock").await.expect(403);
+    post(&admin, "/v3/lock/unlock").await.expect(200);
+    etcd_lock(client, &rival, "jobs/a").await.expect(200);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn an_issuer_grants_no_raw_keys_by_default() {
+    let issuer = Issuer::of("pay");
+    let member = secured(issuer.access_tokens()).await;
+    let token = issuer.token_in(&json!({"keys": "jobs/"}), "a", "locks:admin", 600);
+    etcd_lock(member.client, &token, "jobs/a").await.expect(403);
     member.stop().await;
 }
 
 #[tokio::test]
 async fn an_admin_breaks_a_read_write_lock_without_its_record() {
     let issuer = Issuer::of("pay");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     let [holder, admin] = ["locks:acquire", "locks:admin"].map(|scope| issuer.token(scope, scope));
     let opened = call(

@@ -3,8 +3,9 @@
 use http::Method;
 use model::{KeyRange, LeaseId, PutRequest};
 use serde_json::Value;
+use testkit::Poller;
 
-use crate::support::{Answer, Client, Member, PATIENCE, joined};
+use crate::support::{Client, RestMember, TestResponse, joined};
 
 const SHARDS: &str = "/v1/elections/shards";
 const CANDIDATES: &str = "/v1/elections/shards/candidates";
@@ -13,14 +14,14 @@ fn candidate(session: &str) -> String {
     format!("{CANDIDATES}/{session}")
 }
 
-async fn proclaim(client: Client, token: &str, value: &'static str) -> Answer {
+async fn proclaim(client: Client, token: &str, value: &'static str) -> TestResponse {
     let headers = [("if-match", token), ("content-type", "text/plain")];
     client
         .call(Method::PUT, &format!("{SHARDS}/value"), &headers, value)
         .await
 }
 
-async fn resign(client: Client, session: &str, token: &str) -> Answer {
+async fn resign(client: Client, session: &str, token: &str) -> TestResponse {
     client
         .call(
             Method::DELETE,
@@ -33,28 +34,27 @@ async fn resign(client: Client, session: &str, token: &str) -> Answer {
 
 /// Returns when this many candidates are waiting.
 async fn until_waiting(client: Client, waiting: i64) {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let poller = Poller::start();
     loop {
         let state = client.get(SHARDS).await.expect(200);
         if state["waiting"] == waiting {
             return;
         }
-        assert!(
-            tokio::time::Instant::now() < deadline,
-            "{waiting} shall wait, but: {state}"
-        );
+        poller
+            .wait(&format!("{waiting} shall wait, but: {state}"))
+            .await;
     }
 }
 
 #[tokio::test]
 async fn a_leader_is_elected_with_a_new_session_in_one_step() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     assert_eq!(client.get(SHARDS).await.expect(200)["leader"], Value::Null);
     let document =
         r#"{"value":"10.0.0.7:80","content_type":"text/plain","ttl":"30s","name":"billing-7"}"#;
-    let answer = client.post(CANDIDATES, document).await;
-    let candidacy = answer.expect(201);
+    let response = client.post(CANDIDATES, document).await;
+    let candidacy = response.expect(201);
     let session = candidacy["session"].as_str().unwrap();
     assert_eq!(
         (&candidacy["state"], &candidacy["ttl"]),
@@ -64,10 +64,13 @@ async fn a_leader_is_elected_with_a_new_session_in_one_step() {
         candidacy["etcd_key"],
         format!("/default/elections/shards/{session}")
     );
-    assert_eq!(answer.header("location"), candidate(session));
-    assert_eq!(answer.header("etag"), format!("\"{}\"", candidacy["token"]));
+    assert_eq!(response.header("location"), candidate(session));
     assert_eq!(
-        answer.header("revision"),
+        response.header("etag"),
+        format!("\"{}\"", candidacy["token"])
+    );
+    assert_eq!(
+        response.header("revision"),
         candidacy["token"].to_string(),
         "one step is one revision"
     );
@@ -116,7 +119,7 @@ async fn a_leader_is_elected_with_a_new_session_in_one_step() {
 
 #[tokio::test]
 async fn leadership_passes_to_the_next_candidate() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = client.session().await;
     let second = client.session().await;
@@ -143,7 +146,7 @@ async fn leadership_passes_to_the_next_candidate() {
         1
     );
 
-    let path = format!("{}?wait=30s", candidate(&second));
+    let path = format!("{}?wait=1m", candidate(&second));
     let waiting = tokio::spawn(async move { client.get(&path).await });
     resign(client, &first, "\"1\"")
         .await
@@ -165,8 +168,8 @@ async fn leadership_passes_to_the_next_candidate() {
 }
 
 #[tokio::test]
-async fn a_candidate_that_is_gone_is_answered_at_once_and_never_leads() {
-    let member = Member::start().await;
+async fn a_candidate_that_is_gone_is_served_at_once_and_never_leads() {
+    let member = RestMember::start().await;
     let client = member.client;
     let first = client.session().await;
     client.put(&candidate(&first), "").await.expect(201);
@@ -193,7 +196,7 @@ async fn a_candidate_that_is_gone_is_answered_at_once_and_never_leads() {
 
 #[tokio::test]
 async fn a_candidate_that_hangs_up_withdraws() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     client
         .put(&candidate(&client.session().await), "")
@@ -209,7 +212,7 @@ async fn a_candidate_that_hangs_up_withdraws() {
 
 #[tokio::test]
 async fn only_the_present_leader_proclaims() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = client.session().await;
     let second = client.session().await;
@@ -235,14 +238,14 @@ async fn only_the_present_leader_proclaims() {
     proclaim(client, "\"1\"", "early")
         .await
         .problem(412, "not-leader");
-    let answer = proclaim(client, &quoted(&old), "uno").await;
-    let leader = answer.expect(200);
+    let response = proclaim(client, &quoted(&old), "uno").await;
+    let leader = response.expect(200);
     assert_eq!(
         (&leader["value"], &leader["content_type"]),
         (&"uno".into(), &"text/plain".into())
     );
     assert_eq!(
-        (leader["token"].to_string(), answer.header("etag")),
+        (leader["token"].to_string(), response.header("etag")),
         (old.clone(), &*quoted(&old))
     );
 
@@ -260,7 +263,7 @@ async fn only_the_present_leader_proclaims() {
 
 #[tokio::test]
 async fn a_stream_has_every_leader_and_every_vacancy() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let mut events = client
         .events(Method::GET, &format!("{SHARDS}/events"), &[])
@@ -324,7 +327,7 @@ async fn a_stream_has_every_leader_and_every_vacancy() {
 
 #[tokio::test]
 async fn an_unusable_cursor_gets_a_reset() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     client
         .put(&candidate(&client.session().await), r#"{"value":"one"}"#)
@@ -353,8 +356,8 @@ async fn an_unusable_cursor_gets_a_reset() {
 }
 
 #[tokio::test]
-async fn etcds_own_candidates_stand_in_the_same_line() {
-    let member = Member::start().await;
+async fn etcds_own_candidates_stand_in_the_same_wait_queue() {
+    let member = RestMember::start().await;
     let client = member.client;
     let handle = member.handle();
     let (_, lease, _) = handle
@@ -392,24 +395,45 @@ async fn etcds_own_candidates_stand_in_the_same_line() {
         client.get(SHARDS).await.expect(200)["leader"]["session"],
         "beef"
     );
+    member.stop().await;
+}
 
-    let elsewhere = client
-        .post(
-            "/v1/ns/-/elections/my%2Felection/candidates",
-            r#"{"ttl":"1m"}"#,
-        )
+#[tokio::test]
+async fn only_the_token_of_the_present_leader_passes_if_lock() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let first = client.session().await;
+    let second = client.session().await;
+    let old = client.put(&candidate(&first), "").await.expect(201);
+    let waiting = client.put(&candidate(&second), "").await.expect(202);
+    let write = async |kind: &str, token: &Value| {
+        let header = format!(r#""shards";kind="{kind}";token={token}"#);
+        client
+            .call(Method::PUT, "/v1/kv/k", &[("if-lock", &header)], "v")
+            .await
+    };
+    write("lock", &old["token"])
         .await
-        .expect(201);
-    assert_eq!(
-        elsewhere["etcd_key"],
-        format!("my/election/{}", elsewhere["session"].as_str().unwrap())
-    );
+        .problem(412, "fencing-token-stale");
+    // The revision of a new candidacy is its future token.
+    let next = &waiting["revision"];
+    write("election", next)
+        .await
+        .problem(412, "fencing-token-stale");
+    write("election", &old["token"]).await.expect(201);
+
+    client.delete(&candidate(&first)).await.expect(204);
+    let stale = write("election", &old["token"])
+        .await
+        .problem(412, "fencing-token-stale");
+    assert_eq!(&stale["current_token"], next);
+    write("election", next).await.expect(200);
     member.stop().await;
 }
 
 #[tokio::test]
 async fn invalid_requests_are_refused() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     for document in [
@@ -446,7 +470,7 @@ async fn invalid_requests_are_refused() {
 }
 
 /// Writes a candidate and the record of its media type directly.
-async fn forge_leader(member: &Member, value: Vec<u8>, media_type: Vec<u8>) {
+async fn forge_leader(member: &RestMember, value: Vec<u8>, media_type: Vec<u8>) {
     let put = |key: &'static str, value: Vec<u8>| {
         model::Op::Put(PutRequest {
             key: key.into(),
@@ -471,7 +495,7 @@ async fn forge_leader(member: &Member, value: Vec<u8>, media_type: Vec<u8>) {
 
 #[tokio::test]
 async fn a_long_media_type_from_a_direct_write_is_left_out() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     for (bytes, is_shown) in [(256, true), (257, false)] {
         forge_leader(&member, Vec::new(), vec![b'a'; bytes]).await;
         let election = member.client.get(SHARDS).await.expect(200);
@@ -486,7 +510,7 @@ async fn a_long_media_type_from_a_direct_write_is_left_out() {
 
 #[tokio::test]
 async fn the_first_event_of_a_stream_counts_for_the_user() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let path = format!("{SHARDS}/events");
     forge_leader(&member, vec![b'v'; 100_000], Vec::new()).await;
     // The limit has room for the request, and the keys then exceed it.

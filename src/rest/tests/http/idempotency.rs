@@ -1,4 +1,4 @@
-//! Repeated requests with the same `Idempotency-Key` have one effect and one answer.
+//! Repeated requests with the same `Idempotency-Key` have one effect and one response.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use recipes::Session;
 use recipes::sync::{Take, TakeOutcome};
 use serde_json::{Value, json};
 
-use crate::support::{Answer, Client, Member};
+use crate::support::{Client, RestMember, TestResponse};
 
 /// Sends a POST with an idempotency key.
-async fn post(client: Client, key: &str, path: &str, document: &str) -> Answer {
+async fn post(client: Client, key: &str, path: &str, document: &str) -> TestResponse {
     let headers = [
         ("content-type", "application/json"),
         ("idempotency-key", key),
@@ -26,8 +26,8 @@ async fn post(client: Client, key: &str, path: &str, document: &str) -> Answer {
 
 /// If a client could end the lease of the stored answers, requests would be executed twice.
 #[tokio::test]
-async fn no_client_touches_the_lease_that_keeps_the_answers() {
-    let member = Member::start().await;
+async fn no_client_touches_the_lease_that_keeps_the_responses() {
+    let member = RestMember::start().await;
     let client = member.client;
     let handle = member.handle();
     let hour = u32::try_from(handle.wall_clock_ms() / 3_600_000).expect("a time of these days");
@@ -59,7 +59,7 @@ async fn no_client_touches_the_lease_that_keeps_the_answers() {
         .list()
         .into_iter()
         .find(|lease| lease.is_of_the_cluster())
-        .expect("the answer's lease");
+        .expect("the response's lease");
     assert_eq!(
         handle.leases().revoke(nobody(), kept).await,
         Err(Rejection::PermissionDenied.into())
@@ -78,7 +78,7 @@ async fn no_client_touches_the_lease_that_keeps_the_answers() {
         ("txn", json!({"success": [put]})),
     ] {
         let refused = client
-            .ask(
+            .send_request(
                 Method::POST,
                 &format!("/v3/kv/{path}"),
                 &[],
@@ -112,8 +112,8 @@ async fn no_client_touches_the_lease_that_keeps_the_answers() {
 
 /// A lost answer leaves the client in doubt about the effect.
 #[tokio::test]
-async fn a_repeated_request_has_one_effect_and_one_answer() {
-    let member = Member::start().await;
+async fn a_repeated_request_has_one_effect_and_one_response() {
+    let member = RestMember::start().await;
     let client = member.client;
     client
         .put("/v1/latches/start", r#"{"count":3}"#)
@@ -178,8 +178,8 @@ async fn a_repeated_request_has_one_effect_and_one_answer() {
 
 /// Root can rewrite the stored answers, and so can every client without authentication.
 #[tokio::test]
-async fn a_kept_answer_that_does_not_fit_the_request_is_refused() {
-    let member = Member::start().await;
+async fn a_kept_response_that_does_not_fit_the_request_is_refused() {
+    let member = RestMember::start().await;
     let client = member.client;
     client
         .put("/v1/latches/start", r#"{"count":9}"#)
@@ -244,8 +244,8 @@ async fn a_kept_answer_that_does_not_fit_the_request_is_refused() {
 
 /// Only the lost answer had the session's id, so the client cannot ask for the session.
 #[tokio::test]
-async fn a_place_with_a_session_of_its_own_is_shown_as_it_stands() {
-    let member = Member::start().await;
+async fn a_position_with_a_session_of_its_own_is_shown_as_it_stands() {
+    let member = RestMember::start().await;
     let client = member.client;
     for (path, document) in [
         ("/v1/locks/orders/claims", r#"{"ttl":"60s"}"#),
@@ -258,10 +258,6 @@ async fn a_place_with_a_session_of_its_own_is_shown_as_it_stands() {
             r#"{"ttl":"60s","locks":["a","b"]}"#,
         ),
         ("/v1/elections/shards/candidates", r#"{"ttl":"60s"}"#),
-        (
-            "/v1/priority-elections/primary/candidates",
-            r#"{"ttl":"60s","priority":7}"#,
-        ),
         ("/v1/groups/workers/members", r#"{"ttl":"60s","value":"a"}"#),
     ] {
         let made = post(client, path, path, document).await.expect(201);
@@ -294,7 +290,7 @@ async fn a_place_with_a_session_of_its_own_is_shown_as_it_stands() {
 /// A released place must not reappear as held.
 #[tokio::test]
 async fn a_claim_that_was_refused_is_tried_again_under_its_key() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let path = "/v1/locks/orders/claims";
     let holder = client
@@ -314,11 +310,11 @@ async fn a_claim_that_was_refused_is_tried_again_under_its_key() {
     member.stop().await;
 }
 
-/// A write under a lock stays valid. Its repetition gets the answer, even if another client holds
+/// A write under a lock stays valid. Its repetition gets the response, even if another client holds
 /// the lock by then. Only the repetition of a claim may write, so it needs the lock.
 #[tokio::test]
-async fn a_repetition_is_answered_though_its_lock_was_lost_since() {
-    let member = Member::start().await;
+async fn a_repetition_is_served_though_its_lock_was_lost_since() {
+    let member = RestMember::start().await;
     let client = member.client;
     let held = client
         .post("/v1/locks/orders/claims", r#"{"ttl":"60s"}"#)
@@ -366,8 +362,8 @@ async fn a_repetition_is_answered_though_its_lock_was_lost_since() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_no_answer_to_keep() {
-    let member = Member::start().await;
+async fn a_refusal_is_no_response_to_keep() {
+    let member = RestMember::start().await;
     let client = member.client;
     let increment = r#"{"min":1,"by":0}"#;
     post(client, "a", "/v1/counters/stock/increments", increment)
@@ -394,8 +390,8 @@ async fn a_refusal_is_no_answer_to_keep() {
 /// A client that disconnected can still get the message that it has taken, but not after its loan
 /// has ended.
 #[tokio::test]
-async fn a_consumer_that_lost_the_answer_finds_its_message() {
-    let member = Member::start().await;
+async fn a_consumer_that_lost_the_response_finds_its_message() {
+    let member = RestMember::start().await;
     let client = member.client;
     client
         .call(Method::POST, "/v1/queues/jobs/messages", &[], "work")
@@ -420,7 +416,7 @@ async fn a_consumer_that_lost_the_answer_finds_its_message() {
     };
     // The client disconnects after the command was sent.
     assert!(futures::poll!(pin!(take())).is_pending());
-    let taken = take().await.expect("an answer").1;
+    let taken = take().await.expect("a response").1;
     let TakeOutcome::Taken {
         hold, attempt: 1, ..
     } = taken
@@ -433,14 +429,14 @@ async fn a_consumer_that_lost_the_answer_finds_its_message() {
         hold.create_revision
     );
     client.delete(&claim).await.expect(204);
-    assert_eq!(take().await.expect("an answer").1, TakeOutcome::Over);
+    assert_eq!(take().await.expect("a response").1, TakeOutcome::Over);
     member.stop().await;
 }
 
 /// Changes between a request and its repetition remain.
 #[tokio::test]
 async fn a_repetition_ignores_later_changes() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let draft = |value: i32| json!({"sets": [{"app": "shop", "env": "prod", "values": {"a": value.to_string()}}]});
     let imported = post(

@@ -5,11 +5,11 @@ use http::Method;
 use model::{Identity, LeaseId, PutRequest};
 use serde_json::json;
 
-use crate::support::{KEEP, Member};
+use crate::support::{KEEP, RestMember};
 
 #[tokio::test]
 async fn an_unclaimed_lock_is_free() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let lock = member.client.get("/v1/locks/orders").await.expect(200);
     assert_eq!(lock["state"], "free");
     assert_eq!((&lock["waiting"], &lock["queue"]), (&0.into(), &json!([])));
@@ -26,8 +26,8 @@ async fn an_unclaimed_lock_is_free() {
 }
 
 #[tokio::test]
-async fn a_line_is_shown_page_by_page_as_it_was() {
-    let member = Member::start().await;
+async fn a_wait_queue_is_shown_page_by_page_as_it_was() {
+    let member = RestMember::start().await;
     let client = member.client;
     let mut sessions = Vec::new();
     for _ in 0..6 {
@@ -72,7 +72,7 @@ async fn a_line_is_shown_page_by_page_as_it_was() {
 
 #[tokio::test]
 async fn a_lock_below_another_is_another() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let claim = client
         .post("/v1/locks/a%2Fb/claims", r#"{"ttl":"1m"}"#)
@@ -94,15 +94,15 @@ async fn a_lock_below_another_is_another() {
 
 #[tokio::test]
 async fn namespaces_are_apart() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
-    let answer = client
+    let response = client
         .post("/v1/ns/shop/locks/orders/claims", r#"{"ttl":"1m"}"#)
         .await;
-    let claim = answer.expect(201);
+    let claim = response.expect(201);
     let session = claim["session"].as_str().unwrap();
     assert_eq!(
-        answer.header("location"),
+        response.header("location"),
         format!("/v1/ns/shop/locks/orders/claims/{session}")
     );
     assert_eq!(claim["etcd_key"], format!("/shop/locks/orders/{session}"));
@@ -128,8 +128,8 @@ async fn namespaces_are_apart() {
 /// A contender as etcd's clients create it: a key below the prefix, with a lease and without a
 /// value.
 #[tokio::test]
-async fn etcds_contenders_stand_in_the_same_line() {
-    let member = Member::start().await;
+async fn etcds_contenders_stand_in_the_same_wait_queue() {
+    let member = RestMember::start().await;
     let client = member.client;
     let handle = member.handle();
     let (_, lease, _) = handle
@@ -137,25 +137,25 @@ async fn etcds_contenders_stand_in_the_same_line() {
         .grant(Identity::default(), LeaseId::NONE, 60)
         .await
         .unwrap();
-    let key = Bytes::from(format!("/my/app/lock/{:x}", lease.get()));
+    let key = Bytes::from(format!("/default/locks/job/{:x}", lease.get()));
     let put = PutRequest {
         key,
         lease,
         ..PutRequest::default()
     };
     let token = handle.put(Identity::default(), put).await.unwrap().revision;
-    let path = "/v1/ns/-/locks/%2Fmy%2Fapp%2Flock";
+    let path = "/v1/locks/job";
     let lock = client.get(path).await.expect(200);
     assert_eq!(lock["holder"]["session"], format!("{:x}", lease.get()));
     assert_eq!(lock["holder"]["token"], token.get());
     assert_eq!(
         (&lock["etcd_prefix"], &lock["resource"]),
-        (&"/my/app/lock".into(), &path.into())
+        (&"/default/locks/job".into(), &path.into())
     );
     client
         .post(
             &format!("{path}/claims"),
-            r#"{"ttl":"1m","keep_place":true}"#,
+            r#"{"ttl":"1m","keep_position":true}"#,
         )
         .await
         .expect(202);
@@ -169,13 +169,13 @@ async fn etcds_contenders_stand_in_the_same_line() {
         (&lock["waiting"], &lock["state"]),
         (&0.into(), &"held".into())
     );
-    // In another namespace the same name would be a different lock, so it is refused.
+    // A raw prefix as a name would be a different lock, so it is refused.
     let refused = client
         .get("/v1/locks/%2Fmy%2Fapp%2Flock")
         .await
         .problem(400, "invalid-request");
     assert!(
-        refused["detail"].as_str().unwrap().contains(path),
+        refused["detail"].as_str().unwrap().contains("/v3"),
         "{refused}"
     );
     member.stop().await;
@@ -183,7 +183,7 @@ async fn etcds_contenders_stand_in_the_same_line() {
 
 #[tokio::test]
 async fn locks_in_use_are_listed_by_name_page_by_page_as_they_were() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     let names = ["a", "a!", "a/b", "a0", "b"];
@@ -270,7 +270,7 @@ async fn locks_in_use_are_listed_by_name_page_by_page_as_they_were() {
 
 #[tokio::test]
 async fn a_lock_is_followed_through_its_holders_and_its_queue() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let mut events = client
         .events(Method::GET, "/v1/locks/orders/events", &[])
@@ -319,7 +319,7 @@ async fn a_lock_is_followed_through_its_holders_and_its_queue() {
 
 #[tokio::test]
 async fn a_stream_keeps_the_order_of_a_queue_that_is_longer_than_its_events() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let handle = member.handle();
     // Older keys come later in byte order.

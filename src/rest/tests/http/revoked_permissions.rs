@@ -10,16 +10,15 @@ use model::{
     AuthCommand, Grant, Identity, KeyRange, LeaseId, PutRequest, ROOT, Rejection, Right, RightSet,
 };
 use node::{CampaignRequest, ClaimOutcome, ClaimRequest, Claimable, SessionRequest};
-use recipes::sync::Nominate;
-use tokio::task::yield_now;
-use tokio::time::{Instant, timeout};
+use testkit::{Poller, TIMEOUT, with_frozen_clock};
+use tokio::time::timeout;
 
-use crate::support::{KEEP, Member, PATIENCE, joined, secured, until_written};
+use crate::support::{KEEP, RestMember, joined, secured, until_written};
 use crate::tenants::User;
 
 const LOCK: &str = "/v1/locks/l";
 
-async fn change(member: &Member, command: AuthCommand) {
+async fn change(member: &RestMember, command: AuthCommand) {
     let auth = member.handle().auth().current();
     member
         .handle()
@@ -30,7 +29,7 @@ async fn change(member: &Member, command: AuthCommand) {
 }
 
 /// A member, its user `svc`, and a user `guest` with the same role.
-async fn with_guest() -> (Member, User, User) {
+async fn with_guest() -> (RestMember, User, User) {
     let member = secured(None).await;
     let name = "guest".to_owned();
     let role = "svc".to_owned();
@@ -62,7 +61,7 @@ async fn with_guest() -> (Member, User, User) {
 }
 
 /// Deletes the user `guest`.
-async fn dismiss(member: &Member) {
+async fn dismiss(member: &RestMember) {
     change(
         member,
         AuthCommand::UserDelete {
@@ -73,7 +72,7 @@ async fn dismiss(member: &Member) {
 }
 
 /// Ends the logins of `guest`: with the user, or by another password.
-async fn end_logins(member: &Member, deletes: bool) {
+async fn end_logins(member: &RestMember, deletes: bool) {
     if deletes {
         return dismiss(member).await;
     }
@@ -94,8 +93,8 @@ async fn end_logins(member: &Member, deletes: bool) {
 }
 
 /// Returns when this many requests wait for a claim.
-async fn until_waiting(member: &Member, count: u64) {
-    let deadline = Instant::now() + PATIENCE;
+async fn until_waiting(member: &RestMember, count: u64) {
+    let poller = Poller::start();
     while member
         .handle()
         .metrics()
@@ -103,16 +102,14 @@ async fn until_waiting(member: &Member, count: u64) {
         .load(Ordering::Relaxed)
         != count
     {
-        assert!(
-            Instant::now() < deadline,
-            "fewer or more than {count} requests wait"
-        );
-        yield_now().await;
+        poller
+            .wait(&format!("fewer or more than {count} requests wait"))
+            .await;
     }
 }
 
 #[tokio::test]
-async fn a_deleted_user_gets_no_lock_and_loses_the_place() {
+async fn a_deleted_user_gets_no_lock_and_loses_the_position() {
     let (member, svc, guest) = with_guest().await;
     let claims = format!("{LOCK}/claims");
     let held = svc
@@ -135,7 +132,7 @@ async fn a_deleted_user_gets_no_lock_and_loses_the_place() {
             claims.clone(),
             r#"{"ttl":"10m","wait":"10m"}"#,
         ),
-        (Method::PUT, own, r#"{"wait":"10m","keep_place":true}"#),
+        (Method::PUT, own, r#"{"wait":"10m","keep_position":true}"#),
         (Method::GET, format!("{kept}?wait=10m"), ""),
     ];
     let waiting = waits.map(|(method, path, document)| {
@@ -188,7 +185,6 @@ async fn every_wait_is_refused(deletes: bool) {
         ("/v1/semaphores/s/claims", ""),
         ("/v1/lock-sets/both/claims", r#","locks":["a","b"]"#),
         ("/v1/elections/e/candidates", ""),
-        ("/v1/priority-elections/p/candidates", ""),
     ];
     let parties = [
         ("/v1/double-barriers/d/parties", r#","parties":2"#),
@@ -225,7 +221,6 @@ async fn every_wait_is_refused(deletes: bool) {
     ] {
         wait(Method::GET, path, String::new());
     }
-    // The candidate of the priority election waits in another way, and is not counted.
     until_waiting(&member, 4).await;
     end_logins(&member, deletes).await;
     for (path, refused) in waiting {
@@ -233,18 +228,12 @@ async fn every_wait_is_refused(deletes: bool) {
         // A later request is refused because its token is no longer valid.
         assert!(matches!(refused.status, 401 | 403), "{path}: {refused:?}");
     }
-    for thing in [
-        "rw-locks/r",
-        "semaphores/s",
-        "locks/a",
-        "elections/e",
-        "priority-elections/p",
-    ] {
+    for resource in ["rw-locks/r", "semaphores/s", "locks/a", "elections/e"] {
         let state = svc
-            .call(Method::GET, &format!("/v1/{thing}"), "")
+            .call(Method::GET, &format!("/v1/{resource}"), "")
             .await
             .expect(200);
-        assert_eq!(state["waiting"], 0, "{thing}: {state}");
+        assert_eq!(state["waiting"], 0, "{resource}: {state}");
     }
     member.stop().await;
 }
@@ -267,7 +256,6 @@ async fn streams_end_with_the_login(deletes: bool) {
         "/v1/watch?prefix=%2Fdefault%2F",
         "/v1/locks/l/events",
         "/v1/elections/e/events",
-        "/v1/priority-elections/p/events",
         "/v1/groups/g/events",
     ] {
         let mut events = member.client.events(Method::GET, path, &headers).await;
@@ -277,11 +265,8 @@ async fn streams_end_with_the_login(deletes: bool) {
     end_logins(&member, deletes).await;
     for (path, mut events) in streams {
         let ended = async { while events.next().await.name != "auth-expired" {} };
-        // An idle stream sends a heartbeat every ten seconds, and would only notice the change
-        // then.
-        timeout(Duration::from_secs(8), ended)
-            .await
-            .unwrap_or_else(|_| panic!("{path} goes on"));
+        // The next heartbeat would also notice the change, so none may come.
+        with_frozen_clock(ended).await;
         assert!(events.is_over().await, "{path}");
     }
     member.stop().await;
@@ -314,9 +299,7 @@ async fn waits_and_streams_outlive_changes_of_other_users() {
         .await
         .expect(201);
     let seen = async { while !events.next().await.data.to_string().contains(r#""l""#) {} };
-    timeout(PATIENCE, seen)
-        .await
-        .expect("the event of the lock");
+    timeout(TIMEOUT, seen).await.expect("the event of the lock");
     svc.call(Method::PUT, "/v1/kv/%2Fdefault%2Fk", r#""v""#)
         .await
         .expect(201);
@@ -324,7 +307,7 @@ async fn waits_and_streams_outlive_changes_of_other_users() {
     member.stop().await;
 }
 
-fn guest_of(member: &Member) -> Identity {
+fn guest_of(member: &RestMember) -> Identity {
     Identity::of_user(
         "guest".to_owned(),
         member.handle().auth().current().revision(),
@@ -332,7 +315,7 @@ fn guest_of(member: &Member) -> Identity {
 }
 
 /// Attaches a key to a lease, as the cluster.
-async fn attach(member: &Member, key: &'static str, lease: LeaseId) {
+async fn attach(member: &RestMember, key: &'static str, lease: LeaseId) {
     let put = PutRequest {
         key: key.into(),
         lease,
@@ -346,7 +329,7 @@ async fn attach(member: &Member, key: &'static str, lease: LeaseId) {
 }
 
 /// Grants the leases 1 and 2.
-async fn two_leases(member: &Member, owner: &Identity) -> [LeaseId; 2] {
+async fn two_leases(member: &RestMember, owner: &Identity) -> [LeaseId; 2] {
     let leases = [1, 2].map(LeaseId::new);
     for lease in leases {
         member
@@ -357,6 +340,24 @@ async fn two_leases(member: &Member, owner: &Identity) -> [LeaseId; 2] {
             .expect("a lease");
     }
     leases
+}
+
+async fn campaign(
+    handle: &node::Handle,
+    identity: Identity,
+    prefix: &'static str,
+    lease: LeaseId,
+    wait: Duration,
+) -> Result<ClaimOutcome, node::Error> {
+    let request = CampaignRequest {
+        prefix: prefix.into(),
+        session: SessionRequest::Existing(lease),
+        value: "v".into(),
+        about: None,
+        wait,
+        keep_position: true,
+    };
+    handle.elections().campaign(identity, request).await
 }
 
 #[tokio::test]
@@ -390,10 +391,9 @@ async fn the_streams_of_a_client_without_the_rights_do_not_keep_a_session() {
     let other = [(); 20].map(|()| open(guest_of(&member)));
     attach(&member, "/alice/locks/l/1", lease).await;
     drop(own);
-    let deadline = Instant::now() + PATIENCE;
+    let poller = Poller::start();
     while handle.leases().info(lease).is_some() {
-        assert!(Instant::now() < deadline, "the session stays");
-        yield_now().await;
+        poller.wait("the session stays").await;
     }
     drop((other, handle));
     member.stop().await;
@@ -491,8 +491,8 @@ async fn a_deleted_user_takes_no_claim_of_a_foreign_session_with_it() {
         session: SessionRequest::Existing(second),
         value: "".into(),
         about: None,
-        wait: PATIENCE,
-        keep_place: false,
+        wait: TIMEOUT,
+        keep_position: false,
     };
     let handle = member.handle();
     let guest = guest_of(&member);
@@ -526,50 +526,32 @@ async fn a_waiting_claim_outlives_an_expired_token_but_not_a_withdrawn_one() {
     };
     let valid = token(handle.wall_clock_ms() + 600_000, false);
     let lock = "/pay/locks/l/";
-    let election = "/pay/priority-elections/e/";
     let leases = two_leases(&member, &valid).await;
     for lease in leases {
         let claim = ClaimRequest::mutex(lock.into(), SessionRequest::Existing(lease));
         let claim = ClaimRequest {
             wait: Duration::ZERO,
-            keep_place: true,
+            keep_position: true,
             ..claim
         };
         handle.locks().claim(valid.clone(), claim).await.unwrap();
-        let session = recipes::Session::Existing(lease);
-        let nominate = Nominate {
-            prefix: election.into(),
-            session,
-            value: "{}\n".into(),
-        };
-        handle.run(valid.clone(), nominate).await.unwrap();
     }
-    for thing in [
-        Claimable::Mutex {
-            prefix: lock.into(),
-        },
-        Claimable::Ranked {
-            prefix: election.into(),
-        },
-    ] {
-        for is_withdrawn in [false, true] {
-            let refused = handle
-                .locks()
-                .wait(&token(1, is_withdrawn), &thing, leases[1], None, PATIENCE)
-                .await
-                .err();
-            assert_eq!(
-                refused,
-                Some(Rejection::InvalidAuthToken.into()),
-                "{thing:?}"
-            );
-            let left = handle
-                .locks()
-                .claim_of(&valid, &thing, leases[1])
-                .await
-                .unwrap();
-            assert_eq!(left.is_none(), is_withdrawn, "{thing:?}");
-        }
+    let resource = Claimable::Mutex {
+        prefix: lock.into(),
+    };
+    for is_withdrawn in [false, true] {
+        let refused = handle
+            .locks()
+            .wait(&token(1, is_withdrawn), &resource, leases[1], None, TIMEOUT)
+            .await
+            .err();
+        assert_eq!(refused, Some(Rejection::InvalidAuthToken.into()));
+        let left = handle
+            .locks()
+            .claim_of(&valid, &resource, leases[1])
+            .await
+            .unwrap();
+        assert_eq!(left.is_none(), is_withdrawn);
     }
     member.stop().await;
 }
@@ -610,7 +592,7 @@ async fn a_waiting_request_stops_renewing_its_session_when_its_token_is_withdraw
             .wait_until(
                 &Identity::cluster(),
                 KeyRange::prefix(lock.into()),
-                PATIENCE,
+                TIMEOUT,
                 is_free,
             )
             .await
@@ -626,16 +608,13 @@ async fn a_waiting_request_stops_renewing_its_session_when_its_token_is_withdraw
 async fn a_waiting_candidate_is_lost_although_another_subject_stands_with_its_session_id() {
     let member = secured(None).await;
     let handle = member.handle();
-    let election = "/pay/priority-elections/e/";
+    let election = "/pay/elections/e/";
     let [own, other] = ["a", "b"].map(|subject| participant(subject, Arc::default()));
     let [leader, id] = two_leases(&member, &own).await;
-    let nominate = |lease| Nominate {
-        prefix: election.into(),
-        session: recipes::Session::Existing(lease),
-        value: "{}\n".into(),
-    };
-    handle.run(own.clone(), nominate(leader)).await.unwrap();
-    let mut late = pin!(handle.elections().nominate(own, nominate(id), PATIENCE));
+    campaign(&handle, own.clone(), election, leader, Duration::ZERO)
+        .await
+        .unwrap();
+    let mut late = pin!(campaign(&handle, own, election, id, TIMEOUT));
     until_written(&handle, election, late.as_mut()).await;
     handle
         .leases()
@@ -643,7 +622,9 @@ async fn a_waiting_candidate_is_lost_although_another_subject_stands_with_its_se
         .await
         .unwrap();
     handle.leases().grant(other.clone(), id, 600).await.unwrap();
-    handle.run(other, nominate(id)).await.unwrap();
+    campaign(&handle, other, election, id, Duration::ZERO)
+        .await
+        .unwrap();
     handle
         .leases()
         .revoke(Identity::cluster(), leader)
@@ -676,7 +657,7 @@ async fn a_deleted_user_does_not_end_a_claim_that_it_only_repeated() {
             .unwrap();
     }
     let repeated = ClaimRequest {
-        wait: PATIENCE,
+        wait: TIMEOUT,
         ..claim(lease)
     };
     let waiting = tokio::spawn(async move { handle.locks().claim(guest, repeated).await.err() });
@@ -694,18 +675,15 @@ async fn a_deleted_user_does_not_end_a_claim_that_it_only_repeated() {
 async fn a_refused_candidate_does_not_end_a_later_candidacy_with_its_session_id() {
     let member = secured(None).await;
     let handle = member.handle();
-    let election = "/pay/priority-elections/e/";
+    let election = "/pay/elections/e/";
     let is_withdrawn = Arc::<AtomicBool>::default();
     let own = participant("a", Arc::clone(&is_withdrawn));
     let other = participant("b", Arc::default());
     let [leader, id] = two_leases(&member, &own).await;
-    let nominate = |lease| Nominate {
-        prefix: election.into(),
-        session: recipes::Session::Existing(lease),
-        value: "{}\n".into(),
-    };
-    handle.run(own.clone(), nominate(leader)).await.unwrap();
-    let mut late = pin!(handle.elections().nominate(own, nominate(id), PATIENCE));
+    campaign(&handle, own.clone(), election, leader, Duration::ZERO)
+        .await
+        .unwrap();
+    let mut late = pin!(campaign(&handle, own, election, id, TIMEOUT));
     until_written(&handle, election, late.as_mut()).await;
     is_withdrawn.store(true, Ordering::Relaxed);
     handle
@@ -714,7 +692,9 @@ async fn a_refused_candidate_does_not_end_a_later_candidacy_with_its_session_id(
         .await
         .unwrap();
     handle.leases().grant(other.clone(), id, 600).await.unwrap();
-    handle.run(other, nominate(id)).await.unwrap();
+    campaign(&handle, other, election, id, Duration::ZERO)
+        .await
+        .unwrap();
     assert_eq!(late.await, Err(Rejection::InvalidAuthToken.into()));
     assert_eq!(handle.leases().keys(id).len(), 1);
     member.stop().await;

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::support::{Answer, Client, Member};
+use crate::support::{Client, RestMember, TestResponse};
 
 /// Method, path within a namespace, document, and status once the request is allowed.
 const REQUESTS: &[(Method, &str, &str, u16)] = &[
@@ -24,12 +24,6 @@ const REQUESTS: &[(Method, &str, &str, u16)] = &[
         201,
     ),
     (Method::GET, "/elections", "", 200),
-    (
-        Method::POST,
-        "/priority-elections/a/candidates",
-        r#"{"ttl":"1m"}"#,
-        201,
-    ),
     (Method::PUT, "/barriers/a", "", 201),
     (Method::PUT, "/latches/a", r#"{"count":1}"#, 201),
     (Method::PUT, "/counters/a", r#"{"value":1}"#, 200),
@@ -57,13 +51,19 @@ const REQUESTS: &[(Method, &str, &str, u16)] = &[
     (Method::GET, "/configs/shop/prod/draft", "", 200),
 ];
 
-async fn call(client: Client, token: &str, method: Method, path: &str, document: &str) -> Answer {
+async fn call(
+    client: Client,
+    token: &str,
+    method: Method,
+    path: &str,
+    document: &str,
+) -> TestResponse {
     let headers = [
         ("authorization", token),
         ("content-type", "application/json"),
     ];
     client
-        .ask(method, path, &headers, document.to_owned())
+        .send_request(method, path, &headers, document.to_owned())
         .await
 }
 
@@ -80,19 +80,19 @@ async fn change(client: Client, token: &str, path: &str, document: Value) -> Val
 }
 
 async fn log_in(client: Client, name: &str) -> String {
-    let answer = change(
+    let response = change(
         client,
         "",
         "authenticate",
         json!({"name": name, "password": "secret"}),
     )
     .await;
-    answer["token"].as_str().expect("a token").to_owned()
+    response["token"].as_str().expect("a token").to_owned()
 }
 
 #[tokio::test]
 async fn a_refusal_names_all_that_a_role_has_to_grant() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     for (name, role) in [("root", "root"), ("alice", "worker")] {
         change(

@@ -1,13 +1,11 @@
 //! The events of a session: changes of its claims, and the end of a session that no client follows.
 
-use std::time::Duration;
-
 use http::Method;
 use model::{DeleteRequest, Identity, KeyRange, PutRequest};
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use testkit::Poller;
 
-use crate::support::{Client, Events, KEEP, Member, PATIENCE, seconds};
+use crate::support::{Client, Events, KEEP, RestMember, seconds};
 
 async fn follow(client: Client, session: &str) -> Events {
     client
@@ -22,16 +20,15 @@ async fn open(client: Client, document: &str) -> String {
 
 /// Returns when a session has ended.
 async fn until_gone(client: Client, session: &str) {
-    let deadline = Instant::now() + PATIENCE;
+    let poller = Poller::start();
     while client.get(&format!("/v1/sessions/{session}")).await.status != 404 {
-        assert!(Instant::now() < deadline, "the session shall end");
-        sleep(Duration::from_millis(20)).await;
+        poller.wait("the session shall end").await;
     }
 }
 
 #[tokio::test]
 async fn many_known_claims_count_for_the_user() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = member.client.session().await;
     let all = member
@@ -63,7 +60,7 @@ async fn many_known_claims_count_for_the_user() {
 
 #[tokio::test]
 async fn a_session_shows_as_many_claims_as_a_user_can_attach() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = open(member.client, r#"{"ttl":"600s"}"#).await;
     let lease = model::LeaseId::new(i64::from_str_radix(&session, 16).expect("an id"));
@@ -100,7 +97,7 @@ async fn a_session_shows_as_many_claims_as_a_user_can_attach() {
 
 #[tokio::test]
 async fn a_claim_in_an_overlong_queue_is_unknown_and_the_stream_follows_the_others() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = open(client, r#"{"ttl":"600s"}"#).await;
     let holder = open(client, r#"{"ttl":"600s"}"#).await;
@@ -199,7 +196,7 @@ async fn a_claim_in_an_overlong_queue_is_unknown_and_the_stream_follows_the_othe
 
 #[tokio::test]
 async fn a_session_stream_has_all_its_claims() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let mine = open(client, r#"{"ttl":"60s"}"#).await;
     let other = client.session().await;
@@ -223,9 +220,9 @@ async fn a_session_stream_has_all_its_claims() {
         .put(&format!("/v1/locks/orders/claims/{mine}"), KEEP)
         .await
         .expect(202);
-    let told = events.expect("queued").await.data;
+    let event = events.expect("queued").await.data;
     assert_eq!(
-        told,
+        event,
         json!({"resource": "/v1/locks/orders", "state": "queued"})
     );
     client
@@ -247,9 +244,9 @@ async fn a_session_stream_has_all_its_claims() {
         )
         .await
         .expect(202);
-    let asked = events.expect("revoke-requested").await.data;
+    let request = events.expect("revoke-requested").await.data;
     assert_eq!(
-        (&asked["resource"], &asked["reason"]),
+        (&request["resource"], &request["reason"]),
         (&"/v1/locks/orders".into(), &"please".into())
     );
     client
@@ -272,28 +269,26 @@ async fn a_session_stream_has_all_its_claims() {
     client.delete(&set).await.expect(204);
     assert_eq!(events.expect("lost").await.data["reason"], "released");
 
-    for election in ["elections", "priority-elections"] {
-        let resource = format!("/v1/{election}/shards");
-        client
-            .put(&format!("{resource}/candidates/{other}"), "")
-            .await
-            .expect(201);
-        client
-            .put(&format!("{resource}/candidates/{mine}"), "")
-            .await
-            .expect(202);
-        assert_eq!(events.expect("queued").await.data["resource"], resource);
-        client
-            .delete(&format!("{resource}/candidates/{other}"))
-            .await
-            .expect(204);
-        let leads = events.expect("granted").await.data;
-        assert_eq!(
-            leads["token"],
-            client.get(&resource).await.expect(200)["leader"]["token"],
-            "{resource}"
-        );
-    }
+    let resource = "/v1/elections/shards";
+    client
+        .put(&format!("{resource}/candidates/{other}"), "")
+        .await
+        .expect(201);
+    client
+        .put(&format!("{resource}/candidates/{mine}"), "")
+        .await
+        .expect(202);
+    assert_eq!(events.expect("queued").await.data["resource"], resource);
+    client
+        .delete(&format!("{resource}/candidates/{other}"))
+        .await
+        .expect(204);
+    let leads = events.expect("granted").await.data;
+    assert_eq!(
+        leads["token"],
+        client.get(resource).await.expect(200)["leader"]["token"],
+        "{resource}"
+    );
 
     let shown = client
         .get(&format!("/v1/sessions/{mine}"))
@@ -301,14 +296,14 @@ async fn a_session_stream_has_all_its_claims() {
         .expect(200);
     assert_eq!(
         shown["claims"].as_array().expect("a list").len(),
-        3,
+        2,
         "{shown}"
     );
     client
         .delete(&format!("/v1/sessions/{mine}"))
         .await
         .expect(204);
-    for _ in 0..3 {
+    for _ in 0..2 {
         assert_eq!(events.expect("lost").await.data["reason"], "session-ended");
     }
     events.expect("ended").await;
@@ -316,74 +311,7 @@ async fn a_session_stream_has_all_its_claims() {
     member.stop().await;
 }
 
-/// Keys do not show the kind of a resource there. Without the event, a waiting client would not
-/// notice that it holds.
-#[tokio::test]
-async fn a_session_stream_has_the_claims_of_the_namespace_of_etcds_prefixes() {
-    let member = Member::start().await;
-    let client = member.client;
-    let open = async || {
-        client
-            .post("/v1/ns/-/sessions", r#"{"ttl":"60s"}"#)
-            .await
-            .expect(201)["id"]
-            .clone()
-    };
-    let mine = open().await;
-    let other = open().await;
-    let [mine, other] = [&mine, &other].map(|id| id.as_str().expect("a text"));
-    let mut events = client
-        .events(
-            Method::GET,
-            &format!("/v1/ns/-/sessions/{mine}/events"),
-            &[],
-        )
-        .await;
-    events.expect("session").await;
-    for (resource, kind, body) in [
-        ("locks/%2Fmy%2Fapp", "claims", KEEP),
-        (
-            "rw-locks/%2Fmy%2Ffile",
-            "claims",
-            r#"{"mode":"exclusive","keep_place":true}"#,
-        ),
-        ("elections/%2Fmy%2Fleader", "candidates", ""),
-    ] {
-        let path = format!("/v1/ns/-/{resource}");
-        client
-            .put(&format!("{path}/{kind}/{other}"), body)
-            .await
-            .expect(201);
-        client
-            .put(&format!("{path}/{kind}/{mine}"), body)
-            .await
-            .expect(202);
-        assert_eq!(
-            events.expect("queued").await.data["resource"],
-            path.as_str()
-        );
-        client
-            .delete(&format!("{path}/{kind}/{other}"))
-            .await
-            .expect(204);
-        assert_eq!(
-            events.expect("granted").await.data["resource"],
-            path.as_str()
-        );
-    }
-    let shown = client
-        .get(&format!("/v1/ns/-/sessions/{mine}"))
-        .await
-        .expect(200);
-    assert_eq!(
-        shown["claims"].as_array().expect("a list").len(),
-        3,
-        "{shown}"
-    );
-    member.stop().await;
-}
-
-async fn delete_key(member: &Member, key: String) {
+async fn delete_key(member: &RestMember, key: String) {
     let delete = DeleteRequest {
         range: KeyRange::Single(key.into()),
         prev_kv: false,
@@ -398,9 +326,9 @@ async fn delete_key(member: &Member, key: String) {
 /// Without the event, the holder would continue while the next client holds the lock.
 #[tokio::test]
 async fn a_lock_set_is_lost_once_with_any_of_its_locks() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
-    for (base, folder) in [("/v1", "/default/locks/"), ("/v1/ns/-", "")] {
+    for (base, folder) in [("/v1", "/default/locks/"), ("/v1/ns/pay", "/pay/locks/")] {
         let open = async || {
             client
                 .post(&format!("{base}/sessions"), r#"{"ttl":"60s"}"#)
@@ -422,7 +350,7 @@ async fn a_lock_set_is_lost_once_with_any_of_its_locks() {
         let set = format!("{base}/lock-sets/both");
         for (second, status, event) in [("free", 201, "granted"), ("busy", 202, "queued")] {
             for (lock, reason) in [("a", "broken"), (second, "broken"), (second, "released")] {
-                let body = json!({"locks": ["a", second], "keep_place": true}).to_string();
+                let body = json!({"locks": ["a", second], "keep_position": true}).to_string();
                 client
                     .put(&format!("{set}/claims/{mine}"), &body)
                     .await
@@ -454,11 +382,11 @@ async fn a_lock_set_is_lost_once_with_any_of_its_locks() {
 
 #[tokio::test]
 async fn a_read_write_lock_is_lost_with_any_of_its_keys_and_not_with_its_mode() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     for (base, folder) in [
         ("/v1", "/default/_meta/rw-locks/file"),
-        ("/v1/ns/-", "file/write"),
+        ("/v1/ns/pay", "/pay/rw-locks/file/write"),
     ] {
         let opened = client
             .post(&format!("{base}/sessions"), r#"{"ttl":"60s"}"#)
@@ -507,7 +435,7 @@ async fn a_read_write_lock_is_lost_with_any_of_its_keys_and_not_with_its_mode() 
 /// The connection of a dead client can seem open for a long time.
 #[tokio::test]
 async fn an_open_stream_does_not_keep_its_session_alive() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     for document in [r#"{"ttl":"2s"}"#, r#"{"ttl":"2s","disconnect_grace":"1s"}"#] {
         let session = open(member.client, document).await;
         let mut events = follow(member.client, &session).await;
@@ -521,7 +449,7 @@ async fn an_open_stream_does_not_keep_its_session_alive() {
 /// The heartbeat lets a client notice a dead stream in time.
 #[tokio::test]
 async fn a_stream_beats_every_keepalive_interval() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let session = open(member.client, r#"{"ttl":"3s"}"#).await;
     let path = format!("/v1/sessions/{session}/events");
     let mut lines = member
@@ -535,17 +463,17 @@ async fn a_stream_beats_every_keepalive_interval() {
 
 #[tokio::test]
 async fn a_stream_that_closes_ends_only_a_session_that_asked_for_it() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let indifferent = open(client, r#"{"ttl":"5m"}"#).await;
-    let hasty = open(client, r#"{"ttl":"5m","disconnect_grace":"1s"}"#).await;
+    let short_grace = open(client, r#"{"ttl":"5m","disconnect_grace":"1s"}"#).await;
     let instant = open(client, r#"{"ttl":"5m","disconnect_grace":0}"#).await;
-    for session in [&indifferent, &hasty, &instant] {
+    for session in [&indifferent, &short_grace, &instant] {
         let mut events = follow(client, session).await;
         events.expect("session").await;
         drop(events);
     }
-    for session in [&instant, &hasty] {
+    for session in [&instant, &short_grace] {
         until_gone(client, session).await;
     }
     let state = client
@@ -559,13 +487,13 @@ async fn a_stream_that_closes_ends_only_a_session_that_asked_for_it() {
 /// The member can notice the end of the old stream after the new one was opened.
 #[tokio::test]
 async fn a_stream_that_is_opened_in_time_brings_the_session_back() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = open(client, r#"{"ttl":"60s","disconnect_grace":"5s"}"#).await;
     let mut old = follow(client, &session).await;
     old.expect("session").await;
     drop(old);
-    let deadline = Instant::now() + PATIENCE;
+    let poller = Poller::start();
     let left = async || {
         seconds(
             &client
@@ -575,10 +503,7 @@ async fn a_stream_that_is_opened_in_time_brings_the_session_back() {
         )
     };
     while left().await > 10.0 {
-        assert!(
-            Instant::now() < deadline,
-            "the session shall have its grace left"
-        );
+        poller.wait("the session shall have its grace left").await;
     }
     let mut new = follow(client, &session).await;
     new.expect("session").await;
@@ -592,10 +517,10 @@ async fn a_stream_that_is_opened_in_time_brings_the_session_back() {
 
 #[tokio::test]
 async fn a_head_request_is_no_stream() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = open(client, r#"{"ttl":"5m","disconnect_grace":0}"#).await;
-    // The end of a session would follow the answer, so a later round would see it.
+    // The end of a session would follow the response, so a later round would see it.
     for _ in 0..3 {
         client
             .call(

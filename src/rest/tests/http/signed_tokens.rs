@@ -6,7 +6,7 @@ use http::Method;
 use ring::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use serde_json::{Value, json};
 
-use crate::support::{Client, EPOCH, Issuer, KEEP, Member, secured};
+use crate::support::{Client, EPOCH, Issuer, KEEP, RestMember, secured};
 use crate::tenants::User;
 
 /// The claims of a token, if a published key has signed it.
@@ -40,7 +40,7 @@ async fn verified(client: Client, token: &Value) -> Value {
 
 #[tokio::test]
 async fn every_grant_comes_with_a_token_that_can_be_checked_without_asking() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = client.session().await;
     let second = client.session().await;
@@ -63,7 +63,7 @@ async fn every_grant_comes_with_a_token_that_can_be_checked_without_asking() {
     );
     client.delete(&claim(&first)).await.expect(204);
     let granted = client
-        .get(&format!("{}?wait=20s", claim(&second)))
+        .get(&format!("{}?wait=1m", claim(&second)))
         .await
         .expect(200);
     assert_eq!(
@@ -105,9 +105,9 @@ async fn every_grant_comes_with_a_token_that_can_be_checked_without_asking() {
 
 #[tokio::test]
 async fn the_token_of_a_set_is_no_token_of_a_lock_with_its_name() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
-    let path = "/v1/ns/-/lock-sets/%2Fv%2Flocks%2Fjob/claims";
+    let path = "/v1/ns/n/lock-sets/job/claims";
     let set = client
         .post(path, r#"{"ttl":"1m","locks":["a","b"]}"#)
         .await
@@ -115,13 +115,13 @@ async fn the_token_of_a_set_is_no_token_of_a_lock_with_its_name() {
     let claims = verified(client, &set["token_jws"]).await;
     assert_eq!(
         (claims.get("lock"), &claims["locks"]),
-        (None, &json!(["a", "b"]))
+        (None, &json!(["/n/locks/a", "/n/locks/b"]))
     );
     assert!(
         claims["lock_set"]
             .as_str()
             .unwrap()
-            .starts_with("/-/lock-sets/"),
+            .starts_with("/n/lock-sets/"),
         "{claims}"
     );
     member.stop().await;
@@ -130,7 +130,7 @@ async fn the_token_of_a_set_is_no_token_of_a_lock_with_its_name() {
 #[tokio::test]
 async fn the_owner_of_a_claim_gets_no_signed_token_without_the_rights_to_its_keys() {
     let issuer = Issuer::of("pay");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let [holder, reader] =
         ["locks:acquire", "locks:read"].map(|scope| User::with(&member, issuer.token("a", scope)));
     let held = holder
@@ -152,14 +152,14 @@ async fn the_owner_of_a_claim_gets_no_signed_token_without_the_rights_to_its_key
 
 #[tokio::test]
 async fn readers_and_holders_of_permits_get_no_token_of_a_lock_with_the_same_name() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     client
-        .post("/v1/ns/-/locks/job/claims", r#"{"ttl":"1m"}"#)
+        .post("/v1/ns/n/locks/job/claims", r#"{"ttl":"1m"}"#)
         .await
         .expect(201);
     client
-        .put("/v1/ns/-/semaphores/job", r#"{"limit":1}"#)
+        .put("/v1/ns/n/semaphores/job", r#"{"limit":1}"#)
         .await
         .expect(201);
     for (kind, request, field, name) in [
@@ -167,17 +167,17 @@ async fn readers_and_holders_of_permits_get_no_token_of_a_lock_with_the_same_nam
             "semaphores",
             r#"{"ttl":"1m"}"#,
             "semaphore",
-            "/-/semaphores/job",
+            "/n/semaphores/job",
         ),
         (
             "rw-locks",
             r#"{"ttl":"1m","mode":"shared"}"#,
             "rw_lock",
-            "job",
+            "/n/rw-locks/job",
         ),
     ] {
         let held = client
-            .post(&format!("/v1/ns/-/{kind}/job/claims"), request)
+            .post(&format!("/v1/ns/n/{kind}/job/claims"), request)
             .await
             .expect(201);
         let claims = verified(client, &held["token_jws"]).await;

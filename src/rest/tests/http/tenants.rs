@@ -6,7 +6,7 @@ use model::{
 };
 use serde_json::{Value, json};
 
-use crate::support::{Answer, Client, Issuer, Member, log_in, seconds, secured};
+use crate::support::{Client, Issuer, RestMember, TestResponse, log_in, seconds, secured};
 
 /// A client that has logged in.
 #[derive(Clone)]
@@ -16,7 +16,7 @@ pub(crate) struct User {
 }
 
 impl User {
-    pub(crate) async fn of(member: &Member, name: &str) -> Self {
+    pub(crate) async fn of(member: &RestMember, name: &str) -> Self {
         Self {
             client: member.client,
             token: log_in(member, name).await,
@@ -24,14 +24,14 @@ impl User {
     }
 
     /// A client with this `Authorization` header.
-    pub(crate) const fn with(member: &Member, token: String) -> Self {
+    pub(crate) const fn with(member: &RestMember, token: String) -> Self {
         Self {
             client: member.client,
             token,
         }
     }
 
-    pub(crate) async fn call(&self, method: Method, path: &str, document: &str) -> Answer {
+    pub(crate) async fn call(&self, method: Method, path: &str, document: &str) -> TestResponse {
         let headers = [
             ("authorization", self.token.as_str()),
             ("content-type", "application/json"),
@@ -42,7 +42,7 @@ impl User {
             &headers[..]
         };
         self.client
-            .ask(method, path, headers, document.to_owned())
+            .send_request(method, path, headers, document.to_owned())
             .await
     }
 }
@@ -85,7 +85,7 @@ async fn each_tenant_pays_for_the_releases_that_it_holds() {
 #[tokio::test]
 async fn an_admin_renews_another_clients_session_but_does_not_change_its_ttl() {
     let issuer = crate::support::Issuer::of("default");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let svc = User::of(&member, "svc").await;
     let admin = User::with(&member, issuer.token("admin", "locks:admin"));
     let session = svc
@@ -117,7 +117,7 @@ async fn an_admin_renews_another_clients_session_but_does_not_change_its_ttl() {
 #[tokio::test]
 async fn a_keepalive_charges_another_clients_session_to_its_sender() {
     let issuer = crate::support::Issuer::of("default");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let svc = User::of(&member, "svc").await;
     let owner = User::with(&member, issuer.token("owner", "locks:acquire"));
     let session = owner
@@ -165,10 +165,10 @@ async fn a_session_is_used_renewed_followed_and_ended_by_its_tenant_alone() {
     for name in ["reader", "alice", "nobody"] {
         let user = User::of(&member, name).await;
         for (method, path, document) in &operations {
-            let answer = user
+            let response = user
                 .call(method.clone(), &format!("/v1{path}"), document)
                 .await;
-            assert_eq!(answer.status, 403, "{name} {method} {path}: {answer:?}");
+            assert_eq!(response.status, 403, "{name} {method} {path}: {response:?}");
         }
         assert_eq!(
             renew_many(&user, "/v1/sessions:keepalive").await,
@@ -224,7 +224,7 @@ async fn a_session_is_used_renewed_followed_and_ended_by_its_tenant_alone() {
 #[tokio::test]
 async fn a_session_stays_ended_when_another_client_takes_its_id() {
     let issuer = Issuer::of("default");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let svc = User::of(&member, "svc").await;
     let other = User::with(&member, issuer.token("other", "locks:acquire"));
     let ttl = r#"{"ttl":"10m"}"#;
@@ -236,7 +236,7 @@ async fn a_session_stays_ended_when_another_client_takes_its_id() {
         ];
         member
             .client
-            .ask(Method::POST, "/v1/locks/pay/claims", &headers, ttl)
+            .send_request(Method::POST, "/v1/locks/pay/claims", &headers, ttl)
             .await
     };
     let id = claim_once().await.expect(201)["session"]
@@ -309,7 +309,7 @@ async fn a_session_stays_ended_when_another_client_takes_its_id() {
 #[tokio::test]
 async fn a_client_does_not_mistake_the_claim_of_a_session_with_its_former_id_for_its_own() {
     let issuer = Issuer::of("default");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let svc = User::of(&member, "svc").await;
     let other = User::with(
         &member,
@@ -410,7 +410,7 @@ async fn a_request_that_changes_nothing_needs_the_permission_too() {
 #[tokio::test]
 async fn a_refusal_names_the_lock_that_the_caller_may_not_read() {
     let issuer = Issuer::of("alice");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let put = async |token: &str| {
         let headers = [
             ("authorization", token),
@@ -437,7 +437,35 @@ async fn a_refusal_names_the_lock_that_the_caller_may_not_read() {
     member.stop().await;
 }
 
-fn identity_of(member: &Member, name: &str) -> Identity {
+#[tokio::test]
+async fn if_lock_on_an_election_needs_the_right_to_read_the_election() {
+    let issuer = Issuer::of("alice");
+    let member = secured(issuer.access_tokens()).await;
+    let put = async |scope| {
+        let token = issuer.token("a", scope);
+        let headers = [
+            ("authorization", token.as_str()),
+            ("if-lock", r#""e";kind="election";token=1"#),
+        ];
+        member
+            .client
+            .call(Method::PUT, "/v1/kv/%2Falice%2Fkv%2Fa", &headers, "x")
+            .await
+    };
+    let refused = put("kv:write locks:read")
+        .await
+        .problem(403, "permission-denied");
+    assert_eq!(
+        refused["missing"],
+        json!({"scope": "elections:read", "keys": "/alice/elections/e"})
+    );
+    put("kv:write elections:read")
+        .await
+        .problem(412, "fencing-token-stale");
+    member.stop().await;
+}
+
+fn identity_of(member: &RestMember, name: &str) -> Identity {
     Identity::of_user(name.to_owned(), member.handle().auth().current().revision())
 }
 
@@ -469,7 +497,7 @@ async fn the_record_of_a_lock_set_without_a_lease_is_no_claim() {
 }
 
 #[tokio::test]
-async fn no_answer_depends_on_the_size_of_a_line_that_the_caller_may_not_read() {
+async fn no_response_depends_on_the_size_of_a_wait_queue_that_the_caller_may_not_read() {
     let member = secured(None).await;
     let alice = identity_of(&member, "alice");
     let record = r#"{"keys":["/alice/locks/a/1","/default/locks/pay/1"]}"#;
@@ -495,9 +523,13 @@ async fn no_answer_depends_on_the_size_of_a_line_that_the_caller_may_not_read() 
     read.problem(403, "permission-denied");
     // Too many slashes get the same refusal as too many keys.
     for (namespace, is_checked) in [("alice", true), ("default", false)] {
-        let line = format!("/{namespace}/{}", "a/".repeat(30)).into();
+        let wait_queue = format!("/{namespace}/{}", "a/".repeat(30)).into();
         assert_eq!(
-            member.handle().locks().check_line(&alice, &line).is_err(),
+            member
+                .handle()
+                .locks()
+                .check_wait_queue(&alice, &wait_queue)
+                .is_err(),
             is_checked,
             "{namespace}"
         );
@@ -583,13 +615,13 @@ async fn only_clients_with_a_right_to_a_lease_read_its_ttl() {
         .1;
     let alice = identity_of(&member, "alice");
     for (client, with_keys) in [(&svc, false), (&svc, true), (&alice, false), (&alice, true)] {
-        let life = handle
+        let lifetime = handle
             .leases()
             .time_to_live(client, lease, with_keys)
             .await
-            .expect("an answer");
+            .expect("a response");
         assert_eq!(
-            life.is_some(),
+            lifetime.is_some(),
             client.user == "svc",
             "only its owner sees a lease without keys"
         );
@@ -610,12 +642,12 @@ async fn only_clients_with_a_right_to_a_lease_read_its_ttl() {
         ("alice", false),
         ("nobody", false),
     ] {
-        let life = handle
+        let lifetime = handle
             .leases()
             .time_to_live(&identity_of(&member, name), lease, false)
             .await;
         assert_eq!(
-            life.err(),
+            lifetime.err(),
             (!may).then(|| model::Rejection::PermissionDenied.into()),
             "{name}"
         );
@@ -625,22 +657,8 @@ async fn only_clients_with_a_right_to_a_lease_read_its_ttl() {
 }
 
 #[tokio::test]
-async fn no_answer_shows_the_ttl_of_a_session_that_the_caller_only_names() {
+async fn no_response_shows_the_ttl_of_a_session_that_the_caller_only_names() {
     let member = secured(None).await;
-    let permission = Permission {
-        access: Access::Read,
-        range: KeyRange::prefix("/-/_sessions/".into()),
-    };
-    let grant = AuthCommand::RoleGrantPermission {
-        role: "alice".to_owned(),
-        permission,
-    };
-    member
-        .handle()
-        .auth()
-        .change(Identity::cluster(), grant)
-        .await
-        .expect("a permission");
     let svc = User::of(&member, "svc").await;
     let alice = User::of(&member, "alice").await;
     let session = svc
@@ -682,7 +700,11 @@ async fn no_answer_shows_the_ttl_of_a_session_that_the_caller_only_names() {
         .expect(202);
     assert!(left["ttl"].is_null(), "{left}");
     let listed = alice
-        .call(Method::GET, &format!("/v1/ns/-/sessions?ids={id},2f"), "")
+        .call(
+            Method::GET,
+            &format!("/v1/ns/alice/sessions?ids={id},2f"),
+            "",
+        )
         .await
         .expect(200);
     assert!(
@@ -695,7 +717,7 @@ async fn no_answer_shows_the_ttl_of_a_session_that_the_caller_only_names() {
 #[tokio::test]
 async fn a_token_gets_only_the_notices_of_sessions_that_it_may_use() {
     let issuer = Issuer::of("default");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let svc = User::of(&member, "svc").await;
     let [holder, other] = [("holder", "locks:acquire"), ("other", "sync:admin")]
         .map(|(subject, scope)| User::with(&member, issuer.token(subject, scope)));
@@ -818,10 +840,10 @@ async fn a_reporter_reads_only_its_own_sessions() {
 #[tokio::test]
 async fn an_admin_of_a_prefix_removes_a_contender_whose_session_has_other_keys() {
     let issuer = Issuer::of("default");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let svc = User::of(&member, "svc").await;
-    let place = json!({"ns": "default", "prefix": "zz"});
-    let with = |scope| User::with(&member, issuer.token_in(&place, "other", scope, 600));
+    let prefix = json!({"ns": "default", "prefix": "zz"});
+    let with = |scope| User::with(&member, issuer.token_in(&prefix, "other", scope, 600));
     let admin = with("elections:admin sync:admin");
     let participant = with("elections:acquire sync:acquire");
     svc.call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#)
@@ -831,7 +853,7 @@ async fn an_admin_of_a_prefix_removes_a_contender_whose_session_has_other_keys()
         .await
         .expect(201);
     for (path, document, status) in [
-        ("/v1/priority-elections/zz/candidates/1f", "", 201),
+        ("/v1/elections/zz/candidates/1f", "", 201),
         ("/v1/double-barriers/zz/parties/1f", r#"{"parties":1}"#, 200),
     ] {
         svc.call(Method::PUT, path, document).await.expect(status);

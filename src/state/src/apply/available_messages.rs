@@ -106,7 +106,7 @@ impl AvailableMessages {
         self.discarded
             .free(index.held.len() + index.created.len() + index.available.len());
         if self.indexes.len() >= INDEXES_MAX {
-            self.make_room();
+            self.free_capacity();
         }
         if let Some(former) = self.indexes.remove(messages) {
             self.discard_removed(former);
@@ -147,7 +147,7 @@ impl AvailableMessages {
     }
 
     /// Drops the indexes of queues without messages and holds, and all if that is not enough.
-    fn make_room(&mut self) {
+    fn free_capacity(&mut self) {
         self.indexes
             .retain(|index| !index.created.is_empty() || !index.held.is_empty());
         if self.indexes.len() >= INDEXES_MAX {
@@ -221,7 +221,6 @@ impl Index {
                     create_revision: message.create_revision,
                     key,
                     weight: 1,
-                    priority: None,
                 });
             }
         }

@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{
-    AlarmChange, AuthCommand, Change, Command, Event, EventKind, Identity, KeyRange, KeyValue,
-    LeaseChange, LeaseCheckpoint, LeaseId, Level, LogId, LogIndex, Proposal, Rejection, Revision,
-    Right, RightSet, Rights, SetQuota, Usage,
+    AlarmChange, AuthCommand, Change, ClusterVersion, Command, Event, EventKind, Identity,
+    KeyRange, KeyValue, LeaseChange, LeaseCheckpoint, LeaseId, LogId, LogIndex, Proposal,
+    Rejection, Revision, Right, RightSet, Rights, SetQuota, Usage,
 };
-use recipes::sync::election_led;
 use recipes::{Guard, Ledger};
 
 use crate::apply::long_work::work_if_long;
@@ -21,12 +20,12 @@ use crate::apply::write_batch::{Granted, WriteBatch, Written};
 use crate::apply::{expiry, txn};
 use crate::budget::{Budget, COMMAND_COST_MAX};
 use crate::copies::detach_from_entry;
-use crate::facts::alarm::{self, Alarms};
-use crate::facts::lease::refuse_forgery;
-use crate::facts::permission::{Caller, permit};
-use crate::facts::{cluster_note, downgrade};
 use crate::layers::ReadView;
 use crate::memtable::memory_of_event;
+use crate::metadata::alarm::{self, Alarms};
+use crate::metadata::lease::refuse_forgery;
+use crate::metadata::permission::{Caller, permit};
+use crate::metadata::{cluster_record, downgrade};
 use crate::read::key_counts;
 use crate::read::scan::Merge;
 use crate::{DataSize, Fault, Machine, ReadError, Tenant};
@@ -63,11 +62,7 @@ impl Machine {
             }
             Command::LeaseRevoke { id } | Command::LeaseExpire { id, .. } => {
                 let leases = self.shared.leases.read();
-                // The end of a leadership reads all candidates.
                 leases.size(*id).weight() > DataSize::SMALL_LEASE_WEIGHT_MAX
-                    || leases
-                        .keys(*id)
-                        .is_some_and(|keys| keys.iter().any(|key| election_led(key).is_some()))
             }
             Command::Guarded { command, .. } => self.may_take_long(command),
             _ => false,
@@ -103,7 +98,7 @@ impl Machine {
             self.may_take_long(&proposal.command),
             self.long_work,
             || {
-                let result = self.carry_out(group, (log_id, &proposal.identity), proposal.command);
+                let result = self.dispatch(group, (log_id, &proposal.identity), proposal.command);
                 self.queues.end_command();
                 result
             },
@@ -116,7 +111,7 @@ impl Machine {
     }
 
     /// Executes a command that has passed the checks.
-    fn carry_out(
+    fn dispatch(
         &mut self,
         group: &mut Group,
         (log_id, identity): (LogId, &Identity),
@@ -152,7 +147,7 @@ impl Machine {
             Command::Guarded { guards, command } => {
                 let guards = recipes::decode_guards(guards).map_err(malformed)?;
                 self.check_claims(group, identity, &guards, &command)?;
-                self.carry_out(group, (log_id, identity), *command)
+                self.dispatch(group, (log_id, identity), *command)
             }
             Command::Compact { revision } => self.compact(group, revision).map_err(ReadError::from),
             Command::LeaseGrant { id, ttl, is_chosen } => {
@@ -170,7 +165,9 @@ impl Machine {
             Command::LeaseTtl { id, ttl } => self
                 .change_ttl(group, identity, id, ttl)
                 .map_err(ReadError::from),
-            Command::LeaseRevoke { id } => self.end_lease(group, id, expiry::delete),
+            Command::LeaseRevoke { id } => {
+                self.end_lease(group, id, |batch, _, keys| expiry::delete(batch, keys))
+            }
             Command::LeaseExpire { id, owner, .. } | Command::LeaseShorten { id, owner, .. }
                 if self
                     .shared
@@ -195,18 +192,20 @@ impl Machine {
                 // A copy, because the fact outlives the log entry.
                 let target = target.map(|target| Bytes::copy_from_slice(&target));
                 Ok(Outcome::Downgrade {
-                    before: downgrade::change(&mut self.facts, target),
+                    before: downgrade::change(&mut self.metadata, target),
                 })
             }
             Command::Cluster(note) => {
-                cluster_note::note(&mut self.facts, &note);
+                cluster_record::record(&mut self.metadata, &note);
                 Ok(Outcome::Nothing)
             }
             Command::Auth(command) => self
                 .change_auth(group, log_id, command)
                 .map_err(ReadError::from),
             Command::SetQuota(change) => self.set_quota(group, &change).map_err(ReadError::from),
-            Command::RaiseLevel(level) => self.raise_level(level).map_err(ReadError::from),
+            Command::RaiseClusterVersion(cluster_version) => self
+                .raise_cluster_version(cluster_version)
+                .map_err(ReadError::from),
         }
     }
 
@@ -233,13 +232,13 @@ impl Machine {
             right: Right::Write,
             has_space: true,
             permitted: LeaseId::NONE,
-            charged_lines: None,
+            charged_wait_queues: None,
         };
         if !ledger.caller.rights.is_all() {
             ledger.limit(false);
         }
         if let Command::Recipe(encoded) = command
-            && recipes::was_answered(&mut ledger, encoded)?
+            && recipes::has_stored_response(&mut ledger, encoded)?
         {
             return Ok(());
         }
@@ -294,7 +293,7 @@ impl Machine {
             batch.end_lines_left.set(expiry::SHORT_END_WEIGHT);
         }
         let outcome = command(&mut batch, &mut self.queues)?;
-        expiry::end_without_key(&mut batch, &mut self.queues, identity, rights)?;
+        expiry::end_without_key(&mut batch, identity, rights)?;
         let (mut written, budget) = batch.finish();
         let is_too_long = |event: &Event| {
             event.is_create() && model::stored_key_bytes(&event.kv.key) > USER_KEY_BYTES_MAX
@@ -305,7 +304,6 @@ impl Machine {
             }
             let leases = self.shared.leases.read();
             leases.permit_records(&written.events, &written.ended, identity, rights, &budget)?;
-            leases.permit_verbatim(&written.events, &written.ended, identity, rights, &budget)?;
             leases.permit_spanning(&written.events, identity, rights)?;
             let charged = leases.leases_to_charge(&written.events, identity);
             let granted = written
@@ -381,14 +379,14 @@ impl Machine {
                 right: required.right,
                 has_space: !is_space_used_up,
                 permitted: LeaseId::NONE,
-                charged_lines: None,
+                charged_wait_queues: None,
             };
             if !ledger.caller.rights.is_all() {
                 ledger.limit(is_release);
             }
             ledger.permit(required.owner)?;
             let outcome = recipes::apply(recipe, &mut ledger).map(Outcome::Recipe)?;
-            if is_space_used_up && batch.takes_space(is_release) {
+            if is_space_used_up && batch.takes_space() {
                 return Err(Rejection::NoSpace.into());
             }
             Ok(outcome)
@@ -408,7 +406,7 @@ impl Machine {
         group.auth.extend(Arc::make_mut(&mut self.auth).execute(
             command,
             log_id.index,
-            &mut self.facts,
+            &mut self.metadata,
         ));
         Ok(Outcome::AuthChanged)
     }
@@ -432,11 +430,11 @@ impl Machine {
 
     /// A build that does not support the new level ends here, because it may not understand the
     /// following entries.
-    fn raise_level(&mut self, level: Level) -> Result<Outcome, Fault> {
+    fn raise_cluster_version(&mut self, cluster_version: ClusterVersion) -> Result<Outcome, Fault> {
         // An old log may contain a level that this build no longer supports.
-        let level = level.max(Level::OLDEST);
-        level.check_data()?;
-        self.head.level = self.head.level.max(level);
+        let cluster_version = cluster_version.max(ClusterVersion::OLDEST);
+        cluster_version.check_data()?;
+        self.head.cluster_version = self.head.cluster_version.max(cluster_version);
         Ok(Outcome::Nothing)
     }
 
@@ -574,8 +572,8 @@ impl Machine {
     }
 
     fn change_alarms(&mut self, change: AlarmChange) -> Result<Outcome, Fault> {
-        let alarm = alarm::change(&mut self.facts, change)?;
-        self.alarms = Alarms::of(self.facts.facts())?;
+        let alarm = alarm::change(&mut self.metadata, change)?;
+        self.alarms = Alarms::of(self.metadata.metadata())?;
         Ok(Outcome::Alarm(alarm))
     }
 

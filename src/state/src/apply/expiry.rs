@@ -4,18 +4,17 @@
 //!
 //! Such a lock's key is rewritten, not deleted, so all clients that wait for its deletion keep
 //! waiting. Everything is decided when the end is applied, so a claim that was made just before
-//! counts. The successor of a priority election's leader is also chosen here, so no candidate has
-//! to notice the end.
+//! counts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, Rejection, Rights, namespace_of};
-use recipes::{ClaimRecord, LockDelay, ResourceKind, contender_key, sync};
+use recipes::{ClaimRecord, LockDelay, ResourceKind};
 
-use crate::apply::queues::{LINE_WEIGHT_MAX, Line, Queues, scan_weight};
+use crate::apply::queues::{Queues, WAIT_QUEUE_WEIGHT_MAX, WaitQueue, scan_weight};
 use crate::apply::write_batch::WriteBatch;
-use crate::budget::{COMMAND_COST_MAX, COST_MAX, DELETE_COST, LINE_COST};
+use crate::budget::{COMMAND_COST_MAX, COST_MAX, DELETE_COST};
 use crate::read::lookup;
 use crate::{DataSize, Fault, ReadError};
 
@@ -55,19 +54,19 @@ const FURTHER_KEYS_MAX: i64 = if cfg!(test) {
 };
 
 /// Weight of the lines that the end of a lease examines, from which they make that end long.
-const LONG_LINES_WEIGHT: i64 = LINE_WEIGHT_MAX / 25;
+const LONG_LINES_WEIGHT: i64 = WAIT_QUEUE_WEIGHT_MAX / 25;
 
 /// Maximum [weight](DataSize::weight) of a lease that a command without a
-/// [turn](model::Proposal::has_turn) revokes. The lines that such a command examines for the ends
-/// of leases have the same limit.
+/// [turn](model::Proposal::has_turn) revokes. The lines that such a command examines for the lock
+/// delay have the same limit.
 ///
 /// A member estimates both before it proposes the command. But a single write can lengthen the ends
 /// of all leases that wait behind it.
-pub(crate) const SHORT_END_WEIGHT: i64 = LINE_WEIGHT_MAX / 200;
+pub(crate) const SHORT_END_WEIGHT: i64 = WAIT_QUEUE_WEIGHT_MAX / 200;
 
 /// Maximum weight of an expired session and all lines that its end examines. The session counts
 /// twice, because its locks are rewritten.
-const EXAMINED_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 4;
+const EXAMINED_WEIGHT_MAX: i64 = WAIT_QUEUE_WEIGHT_MAX / 4;
 
 /// Weight of the search for a line. The end of a session examines at most 2,000 lines.
 const SEARCH_WEIGHT: i64 = EXAMINED_WEIGHT_MAX / 2000;
@@ -75,34 +74,27 @@ const SEARCH_WEIGHT: i64 = EXAMINED_WEIGHT_MAX / 2000;
 /// Length in bytes of the prefix of a line that counts as one more search.
 const SEARCH_BYTES: usize = 256;
 
-/// Maximum weight of the candidates among which one command chooses the next leaders.
-const CANDIDATES_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 10;
-
-/// Weight of the search for the candidates of an election.
-const ELECTION_WEIGHT: i64 = CANDIDATES_WEIGHT_MAX / 1000;
-
-/// The sessions of the next leaders, by the keys of the leaderships.
-type Succession = BTreeMap<Bytes, LeaseId>;
-
 /// The estimated work for the lines that the end of a lease with these keys examines, in
-/// thousandths of [`LONG_LINES_WEIGHT`]. These lines are the candidates of its elections, and the
-/// claims of its delayed locks. The result is 1,000 only if they are certainly long.
+/// thousandths of [`LONG_LINES_WEIGHT`]. These lines are the claims of its delayed locks. The
+/// result is 1,000 only if they are certainly long.
 pub(crate) fn lines_per_mille(
     batch: &WriteBatch<'_>,
     lease: LeaseId,
     keys: &BTreeSet<Bytes>,
 ) -> i64 {
     // If the record cannot be read, the end fails too.
-    let delay = lock_delay(batch, lease, keys).ok().flatten();
-    let lines = keys.iter().filter_map(|key| {
-        sync::candidates_for(key).or_else(|| delay.as_ref()?.line_of(key, lease))
-    });
+    let Ok(Some(delay)) = lock_delay(batch, lease, keys) else {
+        return 0;
+    };
+    let wait_queues = keys
+        .iter()
+        .filter_map(|key| delay.wait_queue_of(key, lease));
     let shared = &batch.view().shared;
     let mut certain = 0;
     let mut possible = 0;
-    for line in lines {
-        let is_followed = shared.queue_heads.is_followed(&line);
-        let range = KeyRange::prefix(line);
+    for wait_queue in wait_queues {
+        let is_followed = shared.queue_heads.is_followed(&wait_queue);
+        let range = KeyRange::prefix(wait_queue);
         certain += scan_weight(batch.view(), &range);
         if certain >= LONG_LINES_WEIGHT {
             return 1000;
@@ -115,26 +107,15 @@ pub(crate) fn lines_per_mille(
     ((certain + possible) * 1000 / LONG_LINES_WEIGHT).min(999)
 }
 
-/// Deletes the keys of a lease.
-pub(crate) fn delete(
-    batch: &mut WriteBatch<'_>,
-    queues: &mut Queues,
-    keys: &BTreeSet<Bytes>,
-) -> Result<(), ReadError> {
-    let mut weight_left = CANDIDATES_WEIGHT_MAX;
-    let succession = succession(batch, queues, keys, &mut weight_left)?;
-    delete_all(batch, keys, &succession)
-}
-
-fn delete_all<'k>(
+/// Deletes keys of a lease.
+pub(crate) fn delete<'k>(
     batch: &mut WriteBatch<'_>,
     keys: impl IntoIterator<Item = &'k Bytes>,
-    succession: &Succession,
 ) -> Result<(), ReadError> {
     let keys = keys.into_iter();
     batch.reserve(keys.size_hint().0);
     lookup::for_each(batch.view(), keys, |kv| {
-        end(batch, kv, succession);
+        batch.delete_live(kv);
         Ok(())
     })
 }
@@ -143,7 +124,6 @@ fn delete_all<'k>(
 /// `identity` and `rights` are those of the command's client.
 pub(crate) fn end_without_key(
     batch: &mut WriteBatch<'_>,
-    queues: &mut Queues,
     identity: &Identity,
     rights: &Rights,
 ) -> Result<(), ReadError> {
@@ -176,13 +156,6 @@ pub(crate) fn end_without_key(
         .iter()
         .filter_map(|lease| batch.leases().read().keys(*lease))
         .collect();
-    let mut weight_left = CANDIDATES_WEIGHT_MAX.min((batch.budget().left() / LINE_COST) as i64);
-    let succession = succession(
-        batch,
-        queues,
-        attached.iter().flat_map(|keys| keys.iter()),
-        &mut weight_left,
-    )?;
     let mut size = DataSize::default();
     for (keys, lease) in attached.iter().zip(&leases) {
         let rest: Vec<&Bytes> = keys.iter().filter(|key| !batch.has_written(key)).collect();
@@ -200,70 +173,30 @@ pub(crate) fn end_without_key(
         if !is_first && (has_many_keys || size.weight() > COST_MAX as i64) {
             return Err(Rejection::RequestTooLarge.into());
         }
-        delete_all(batch, rest, &succession)?;
+        delete(batch, rest)?;
     }
     Ok(())
 }
 
-/// The next leaders of the elections whose leaderships are among these keys of ending leases. An
-/// election with too many candidates gets no leader here: its waiting candidates fill the vacancy.
-fn succession<'k>(
-    batch: &WriteBatch<'_>,
-    queues: &mut Queues,
-    keys: impl IntoIterator<Item = &'k Bytes>,
-    weight_left: &mut i64,
-) -> Result<Succession, ReadError> {
-    let mut succession = Succession::new();
-    let elections = keys
-        .into_iter()
-        .filter_map(|key| Some((key, sync::candidates_for(key)?)));
-    let elections: Vec<_> = elections
-        .filter(|(key, _)| !batch.has_written(key))
-        .collect();
-    let mut budget = LineBudget::new(weight_left, elections.len(), ELECTION_WEIGHT);
-    for (leadership, folder) in elections {
-        let Some(line) = budget.examine_next(batch, queues, &folder)? else {
-            continue;
-        };
-        // The line has the keys before the command.
-        let stays = |lease| {
-            let key = contender_key(&folder, lease);
-            let is_kept = || {
-                batch
-                    .get(&key)
-                    .is_ok_and(|now| now.is_some_and(|now| now.lease == lease))
-            };
-            !batch.is_ending(lease) && (!batch.has_written(&key) || is_kept())
-        };
-        if let Some(next) = sync::successor(&line.queue, &folder, stays) {
-            succession.insert(leadership.clone(), next);
-        }
-    }
-    Ok(succession)
-}
-
-/// The weight that the ends of leases may examine in several lines. Half of it is reserved in equal
+/// The weight that an expiry may examine in several lines. Half of it is reserved in equal
 /// shares, because the lines have different writers. So a long line cannot use up the share of a
 /// later one.
-struct LineBudget<'w> {
-    left: &'w mut i64,
+struct LineBudget {
+    left: i64,
     /// Reserved weight of each line.
     share: i64,
     /// Sum of the shares of the remaining lines.
     reserved: i64,
-    /// Weight of the search for a line with a short prefix.
-    search: i64,
 }
 
-impl<'w> LineBudget<'w> {
-    fn new(left: &'w mut i64, lines: usize, search: i64) -> Self {
-        let lines = lines.max(1) as i64;
-        let share = (*left).max(0) / 2 / lines;
+impl LineBudget {
+    fn new(left: i64, wait_queues: usize) -> Self {
+        let wait_queues = wait_queues.max(1) as i64;
+        let share = left.max(0) / 2 / wait_queues;
         Self {
             left,
             share,
-            reserved: share * lines,
-            search,
+            reserved: share * wait_queues,
         }
     }
 
@@ -273,36 +206,26 @@ impl<'w> LineBudget<'w> {
         batch: &WriteBatch<'_>,
         queues: &'q mut Queues,
         prefix: &Bytes,
-    ) -> Result<Option<&'q Line>, ReadError> {
+    ) -> Result<Option<&'q WaitQueue>, ReadError> {
         self.reserved -= self.share;
-        let search = self
-            .search
-            .saturating_mul(1 + (prefix.len() / SEARCH_BYTES) as i64);
-        let weight_max = *self.left - self.reserved - search;
+        let search = SEARCH_WEIGHT.saturating_mul(1 + (prefix.len() / SEARCH_BYTES) as i64);
+        let weight_max = self.left - self.reserved - search;
         if weight_max <= 0 {
             return Ok(None);
         }
         let before_turn = batch.end_lines_left.get();
-        let line = match queues.get(batch, prefix, weight_max.min(before_turn)) {
-            Ok(line) => Some(line),
+        let wait_queue = match queues.get(batch, prefix, weight_max.min(before_turn)) {
+            Ok(wait_queue) => Some(wait_queue),
             Err(ReadError::Rejected(_)) if before_turn < weight_max => {
                 return Err(Rejection::NeedsTurn.into());
             }
             Err(ReadError::Rejected(_)) => None,
             Err(fault) => return Err(fault),
         };
-        let weight = line.map_or(weight_max, |line| line.weight);
+        let weight = wait_queue.map_or(weight_max, |wait_queue| wait_queue.weight);
         batch.end_lines_left.set(before_turn - weight);
-        *self.left -= weight + search;
-        Ok(line)
-    }
-}
-
-/// Deletes a key of an ending lease. A leadership passes to its successor instead, if there is one.
-fn end(batch: &mut WriteBatch<'_>, kv: KeyValue, succession: &Succession) {
-    match succession.get(&kv.key).copied() {
-        Some(lease) => batch.replace_live(kv, sync::leadership(lease, batch.now_ms()), lease),
-        None => batch.delete_live(kv),
+        self.left -= weight + search;
+        Ok(wait_queue)
     }
 }
 
@@ -315,7 +238,7 @@ pub(crate) fn expire(
     attached: &BTreeSet<Bytes>,
 ) -> Result<(), ReadError> {
     let Some(delay) = lock_delay(batch, lease, attached)? else {
-        return delete(batch, queues, attached);
+        return delete(batch, attached);
     };
     let mut keys = Vec::with_capacity(attached.len());
     lookup::for_each(batch.view(), attached, |kv| {
@@ -323,17 +246,7 @@ pub(crate) fn expire(
         Ok(())
     })?;
     let for_lines = EXAMINED_WEIGHT_MAX - 2 * batch.leases().read().size(lease).weight();
-    let for_candidates = for_lines.min(CANDIDATES_WEIGHT_MAX);
-    let mut unused = for_candidates;
-    let succession = succession(batch, queues, attached, &mut unused)?;
-    let staying = held(
-        batch,
-        queues,
-        &delay,
-        lease,
-        &keys,
-        for_lines - for_candidates + unused,
-    )?;
+    let staying = held(batch, queues, &delay, lease, &keys, for_lines)?;
     if !staying.is_empty() {
         if batch.lease_ttl(stay).is_some() {
             return Err(Rejection::LeaseExists.into());
@@ -359,7 +272,7 @@ pub(crate) fn expire(
             });
             batch.replace_live(kv, value, stay);
         } else {
-            end(batch, kv, &succession);
+            batch.delete_live(kv);
         }
     }
     Ok(())
@@ -391,22 +304,24 @@ fn held(
     delay: &LockDelay,
     lease: LeaseId,
     keys: &[KeyValue],
-    mut weight_left: i64,
+    weight_max: i64,
 ) -> Result<BTreeSet<Bytes>, ReadError> {
     let mut held = BTreeSet::new();
     let claims = keys
         .iter()
-        .filter_map(|KeyValue { key, .. }| Some((key, delay.line_of(key, lease)?)));
+        .filter_map(|KeyValue { key, .. }| Some((key, delay.wait_queue_of(key, lease)?)));
     let mut key_bytes = 0;
     let claims = claims.take_while(|(key, _)| {
         key_bytes += key.len();
         key_bytes <= DELAYED_KEY_BYTES_MAX
     });
     let claims: Vec<_> = claims.take(DELAYED_LOCKS_MAX).collect();
-    let mut budget = LineBudget::new(&mut weight_left, claims.len(), SEARCH_WEIGHT);
+    let mut budget = LineBudget::new(weight_max, claims.len());
     for (key, prefix) in claims {
-        let line = budget.examine_next(batch, queues, &prefix)?;
-        if line.is_none_or(|line| line.queue.head().is_some_and(|head| head.key == key)) {
+        let wait_queue = budget.examine_next(batch, queues, &prefix)?;
+        if wait_queue
+            .is_none_or(|wait_queue| wait_queue.queue.head().is_some_and(|head| head.key == key))
+        {
             held.insert(key.clone());
         }
     }

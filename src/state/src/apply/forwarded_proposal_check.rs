@@ -2,7 +2,7 @@
 //! more: a malformed one would stop every member, at each replay.
 
 use bytes::Bytes;
-use model::{AuthCommand, ClusterNote, Command, Proposal};
+use model::{AuthCommand, ClusterRecord, Command, Proposal};
 use thiserror::Error;
 
 /// Reason why a forwarded proposal is not logged.
@@ -38,15 +38,11 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
         _ => None,
     };
     let is_a_followers = match command {
-        // Gives up a place whose client never learned of it or has lost the right to it, chooses
-        // the next leader, or deletes a stored answer.
+        // Gives up a place whose client never learned of it or has lost the right to it, or deletes
+        // a stored answer.
         Command::Recipe(_) => matches!(
             recipe,
-            Some(
-                recipes::Command::TakeBack(_)
-                    | recipes::Command::GiveUp(_)
-                    | recipes::Command::FillVacancy(_)
-            )
+            Some(recipes::Command::TakeBack(_) | recipes::Command::GiveUp(_))
         ),
         // A stream that has closed ends its session at once or soon; a disk is full; a user's
         // password was right; an operator removes a member.
@@ -54,11 +50,11 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
         | Command::LeaseShorten { .. }
         | Command::Alarm(_)
         | Command::Auth(AuthCommand::GrantToken { .. })
-        | Command::Cluster(ClusterNote::Removal { .. }) => true,
+        | Command::Cluster(ClusterRecord::Removal { .. }) => true,
         _ => false,
     };
     // No client requests it, and an unsupported level would stop all members.
-    let is_the_leaders = matches!(command, Command::RaiseLevel(_));
+    let is_the_leaders = matches!(command, Command::RaiseClusterVersion(_));
     let is_refused = is_the_leaders || proposal.identity.is_cluster() && !is_a_followers;
     if is_refused {
         Err(ForwardError::OfTheCluster)

@@ -18,8 +18,8 @@ use parking_lot::RwLock;
 
 use crate::budget::{Budget, COST_MAX, DELETE_COST};
 use crate::copies::Copies;
-use crate::facts::lease::LeaseTable;
 use crate::layers::ReadView;
+use crate::metadata::lease::LeaseTable;
 use crate::read::count::count_by;
 use crate::read::key_counts::{self, BLOCK_KEYS_MAX};
 use crate::read::lookup;
@@ -220,10 +220,10 @@ impl<'a> WriteBatch<'a> {
         let events = |at: &usize| &self.events[*at];
         if self.singles.len() > UNINDEXED_MAX {
             let index = self.singles_by_key();
-            let places = index
+            let indexes = index
                 .range::<Bytes, _>(range.start()..)
                 .take_while(|(key, _)| range.contains(key));
-            return places.map(|(_, at)| events(at)).collect();
+            return indexes.map(|(_, at)| events(at)).collect();
         }
         let mut found: Vec<&Event> = self.singles.iter().map(events).collect();
         found.retain(|event| range.contains(&event.kv.key));
@@ -359,7 +359,7 @@ impl<'a> WriteBatch<'a> {
         self.ending.insert(id);
     }
 
-    pub(crate) fn is_ending(&self, id: LeaseId) -> bool {
+    fn is_ending(&self, id: LeaseId) -> bool {
         self.ending.contains(&id)
     }
 
@@ -382,25 +382,16 @@ impl<'a> WriteBatch<'a> {
                 .any(|event| self.is_ending(event.kv.lease))
     }
 
-    /// Whether a recipe adds data that a full store must refuse. `is_release` marks a recipe that
-    /// releases something.
+    /// Whether a recipe adds data that a full store must refuse.
     ///
     /// Clients can still find and leave their claims. So the first repetition of a request may
-    /// rewrite its keys unchanged, and a release may rewrite keys for the successor. Neither can be
-    /// repeated without end.
-    pub(crate) fn takes_space(&self, is_release: bool) -> bool {
-        let has_released = is_release
-            && self
-                .events
-                .iter()
-                .any(|event| event.kind == EventKind::Delete);
+    /// rewrite its keys unchanged. No later repetition may.
+    pub(crate) fn takes_space(&self) -> bool {
         let is_allowed = |Event { kv, previous, .. }: &Event| {
             let is_repeated = |first: &KeyValue| {
                 first.version == 1 && (&first.value, first.lease) == (&kv.value, kv.lease)
             };
-            previous
-                .as_ref()
-                .is_some_and(|previous| has_released || is_repeated(previous))
+            previous.as_ref().is_some_and(is_repeated)
         };
         !self.granted.is_empty()
             || !self
@@ -433,11 +424,11 @@ impl<'a> WriteBatch<'a> {
             return Err(Rejection::KeyNotFound.into());
         }
         let revision = self.revision();
-        let answer = previous.clone().filter(|_| put.prev_kv);
+        let response = previous.clone().filter(|_| put.prev_kv);
         self.push(put_event(put, previous, revision));
         Ok(PutResponse {
             revision,
-            previous: answer,
+            previous: response,
         })
     }
 
@@ -493,11 +484,11 @@ impl<'a> WriteBatch<'a> {
         } else {
             self.events.append(&mut events);
         }
-        let places = first..self.events.len();
-        if places.len() > UNINDEXED_MAX {
-            self.runs.push(places)
+        let indexes = first..self.events.len();
+        if indexes.len() > UNINDEXED_MAX {
+            self.runs.push(indexes)
         } else {
-            self.singles.extend(places)
+            self.singles.extend(indexes)
         }
     }
 
@@ -563,7 +554,7 @@ impl<'a> WriteBatch<'a> {
     /// Lines can be nested, and a command does not pay for their garbage. So a scan records what it
     /// reads. The copies double the time of a long scan. That is why the first scan of a part
     /// records nothing if the part has more keys than garbage.
-    pub(crate) fn scan_line(&self, range: &KeyRange) -> Merge<'_> {
+    pub(crate) fn scan_wait_queue(&self, range: &KeyRange) -> Merge<'_> {
         let shared = &self.view.shared;
         let mut unrecorded = self.unrecorded.borrow_mut();
         let live = shared.key_counts.read().size_within(range).weight();
@@ -647,7 +638,7 @@ impl Keys for WriteBatch<'_> {
         Merge::new(lanes)
     }
 
-    fn count(&self, range: &KeyRange, _looks_max: usize) -> Result<Option<i64>, Fault> {
+    fn count(&self, range: &KeyRange, _visits_max: usize) -> Result<Option<i64>, Fault> {
         let written = self.written_in(range).map(key_counts::step);
         let before = count_by(self.view, range, self.view.revision, i64::MAX, |edge| {
             self.count_before(edge).map(Some)

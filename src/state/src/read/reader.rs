@@ -11,20 +11,20 @@ use std::sync::{Arc, Weak};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use model::{
-    Alarm, Change, Command, Event, Identity, KeyRange, KeyValue, LeaseId, Level, LogId, LogIndex,
-    MemberId, RangeRequest, RangeResponse, Rejection, Revision, Rights, Succession, TxnRequest,
-    TxnResponse,
+    Alarm, Change, ClusterVersion, Command, Event, Identity, KeyRange, KeyValue, LeaseId, LogId,
+    LogIndex, MemberId, RangeRequest, RangeResponse, Rejection, Revision, Rights, Succession,
+    TxnRequest, TxnResponse,
 };
 use recipes::InUse;
 
 use crate::apply::write_batch::WriteBatch;
 use crate::apply::{expiry, txn};
 use crate::budget::Budget;
-use crate::facts::auth::Auth;
-use crate::facts::lease::LeaseInfo;
-use crate::facts::tenants::Tenant;
-use crate::facts::{Facts, alarm, cluster_note, downgrade, permission};
 use crate::layers::{ReadView, Shared};
+use crate::metadata::auth::Auth;
+use crate::metadata::lease::LeaseInfo;
+use crate::metadata::tenants::Tenant;
+use crate::metadata::{Metadata, alarm, cluster_record, downgrade, permission};
 use crate::read::abandon::CallerView;
 use crate::read::hash::{self, HashKv};
 use crate::read::history;
@@ -77,8 +77,8 @@ impl Reader {
 
     /// The level of the cluster, as of the applied entries.
     #[must_use]
-    pub fn level(&self) -> Level {
-        self.shared.load().level()
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.shared.load().cluster_version()
     }
 
     /// The newest readable revision.
@@ -136,8 +136,8 @@ impl Reader {
             bytes_max,
             ..ReadBounds::NONE
         };
-        let answer = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
-        Ok(answer.expect("there is no bound").response)
+        let response = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
+        Ok(response.expect("there is no bound").response)
     }
 
     /// Reads a range, if that costs at most `keys_max` keys; else returns none. Each 512 bytes of a
@@ -157,12 +157,12 @@ impl Reader {
             cost_max: keys_max,
             ..ReadBounds::NONE
         };
-        let answer = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
-        Ok(answer.map(|answer| answer.response))
+        let response = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
+        Ok(response.map(|response| response.response))
     }
 
-    /// Reads the first page of `range` as of `asked`, or of the latest revision if that is zero:
-    /// see [`Page`].
+    /// Reads the first page of `range` as of `requested`, or of the latest revision if that is
+    /// zero: see [`Page`].
     ///
     /// # Errors
     ///
@@ -170,10 +170,10 @@ impl Reader {
     pub fn page(
         &self,
         range: &KeyRange,
-        asked: Revision,
+        requested: Revision,
         bounds: PageBounds,
     ) -> Result<Page, ReadError> {
-        page::page(&self.view(), range, asked, bounds)
+        page::page(&self.view(), range, requested, bounds)
     }
 
     /// Approximate amount of data in a range, without reading it. It can lack a thousand keys and
@@ -196,7 +196,7 @@ impl Reader {
         self.shared.load().leases.read().size(id)
     }
 
-    /// The estimated work for the lines of locks and elections that the end of a lease examines,
+    /// The estimated work for the lines of locks that the end of a lease examines,
     /// from 0 to 1,000 for long lines. The call takes time in proportion to the keys of the lease.
     #[must_use]
     pub fn lines_per_mille_of_end(&self, id: LeaseId) -> i64 {
@@ -227,18 +227,18 @@ impl Reader {
     }
 
     /// Answers the ranges of a given revision in a transaction that has written: the machine leaves
-    /// them out. An answer that would be too large, or whose revision was compacted meanwhile, has
+    /// them out. A response that would be too large, or whose revision was compacted meanwhile, has
     /// no keys and shows that there are more.
     ///
     /// # Errors
     ///
     /// A fault.
-    pub fn answer_past(
+    pub fn read_past_ranges(
         &self,
         request: &TxnRequest,
         response: &mut TxnResponse,
     ) -> Result<(), Fault> {
-        txn::answer_past(&self.view(), request, response)
+        txn::read_past_ranges(&self.view(), request, response)
     }
 
     /// A key as of `revision`, or of the latest revision if that is zero.
@@ -350,14 +350,14 @@ impl Reader {
         self.shared.load().leases.read().ttl(id)
     }
 
-    /// Calls `look` with the keys attached to a lease, if it exists. The machine cannot change
-    /// leases meanwhile, so `look` has to be short.
-    pub fn look_at_lease_keys<T>(
+    /// Calls `inspect` with the keys attached to a lease, if it exists. The machine cannot change
+    /// leases meanwhile, so `inspect` has to be short.
+    pub fn with_lease_keys<T>(
         &self,
         id: LeaseId,
-        look: impl FnOnce(&BTreeSet<Bytes>) -> T,
+        inspect: impl FnOnce(&BTreeSet<Bytes>) -> T,
     ) -> Option<T> {
-        self.shared.load().leases.read().look_at_keys(id, look)
+        self.shared.load().leases.read().with_keys(id, inspect)
     }
 
     /// Checks the rights to a command, as the machine does before it executes the command. Recipes
@@ -471,8 +471,8 @@ impl Reader {
 
     /// The present facts.
     #[must_use]
-    pub fn facts(&self) -> Arc<Facts> {
-        self.shared.load().facts.load_full()
+    pub fn metadata(&self) -> Arc<Metadata> {
+        self.shared.load().metadata.load_full()
     }
 
     /// The state for another member, as of the last completed flush: see [`Export`].
@@ -490,19 +490,19 @@ impl Reader {
     ///
     /// A fault.
     pub fn alarms(&self) -> Result<Vec<Alarm>, Fault> {
-        alarm::list(&self.facts())
+        alarm::list(&self.metadata())
     }
 
     /// The target version of a downgrade, if there is one.
     #[must_use]
     pub fn downgrade_target(&self) -> Option<Bytes> {
-        downgrade::target(&self.facts())
+        downgrade::target(&self.metadata())
     }
 
     /// The member of this name that an operator has removed. It does not rejoin by itself.
     #[must_use]
     pub fn removed_member(&self, name: &str) -> Option<MemberId> {
-        cluster_note::removed(&self.facts(), name)
+        cluster_record::removed(&self.metadata(), name)
     }
 
     /// The clusters that this one has succeeded.
@@ -511,7 +511,7 @@ impl Reader {
     ///
     /// A fault.
     pub fn successions(&self) -> Result<Vec<Succession>, Fault> {
-        cluster_note::successions(&self.facts())
+        cluster_record::successions(&self.metadata())
     }
 
     /// Whether the store has failed to read or write since it was opened. It may be damaged;

@@ -10,8 +10,8 @@ use model::{
 use recipes::sync::Increment;
 use recipes::{Enqueue, OpenSession, Session, SessionRecord, contender_key};
 
-use super::rig::{
-    Rig, bytes, compact, delete, grant, lock, put, put_leased, put_request, revoke, txn,
+use super::harness::{
+    Harness, bytes, compact, delete, grant, lock, put, put_leased, put_request, revoke, txn,
 };
 use crate::Outcome;
 
@@ -59,7 +59,7 @@ fn revoke_permission(role: &str, key: &str, range_end: &str) -> AuthCommand {
 
 /// A machine with authentication enabled and four users: root; "writer", which may read and write
 /// from "a" to "m"; "reader", which may read there; "none" without a role.
-fn with_users(rig: &mut Rig) {
+fn with_users(harness: &mut Harness) {
     for command in [
         add_user(ROOT),
         grant_role(ROOT, ROOT),
@@ -74,79 +74,85 @@ fn with_users(rig: &mut Rig) {
         grant_role("reader", "ro"),
         AuthCommand::Enable,
     ] {
-        assert_eq!(rig.ok(auth(command)), Outcome::AuthChanged);
+        assert_eq!(harness.ok(auth(command)), Outcome::AuthChanged);
     }
 }
 
-fn user(rig: &Rig, name: &str) -> Identity {
-    Identity::of_user(name.to_owned(), rig.reader().auth().revision())
+fn user(harness: &Harness, name: &str) -> Identity {
+    Identity::of_user(name.to_owned(), harness.reader().auth().revision())
 }
 
-fn as_user(rig: &mut Rig, name: &str, command: Command) -> Result<Outcome, Rejection> {
-    let identity = user(rig, name);
-    rig.reply_to(identity, command).result
+fn as_user(harness: &mut Harness, name: &str, command: Command) -> Result<Outcome, Rejection> {
+    let identity = user(harness, name);
+    harness.reply_to(identity, command).result
 }
 
-fn denied(rig: &mut Rig, name: &str, command: Command) {
-    let revision = rig.reader().revision();
-    let result = as_user(rig, name, command.clone());
+fn denied(harness: &mut Harness, name: &str, command: Command) {
+    let revision = harness.reader().revision();
+    let result = as_user(harness, name, command.clone());
     assert_eq!(
         result,
         Err(Rejection::PermissionDenied),
         "{name}: {command:?}"
     );
     assert_eq!(
-        rig.reader().revision(),
+        harness.reader().revision(),
         revision,
         "what is refused changes nothing"
     );
 }
 
-fn allowed(rig: &mut Rig, name: &str, command: Command) {
-    let result = as_user(rig, name, command.clone());
+fn allowed(harness: &mut Harness, name: &str, command: Command) {
+    let result = as_user(harness, name, command.clone());
     assert!(result.is_ok(), "{name}: {command:?}: {result:?}");
 }
 
 #[test]
 fn every_rule_of_management_has_its_refusal() {
-    let mut rig = Rig::in_memory();
-    let refused = |rig: &mut Rig, command: AuthCommand| rig.refused(auth(command));
+    let mut harness = Harness::in_memory();
+    let refused = |harness: &mut Harness, command: AuthCommand| harness.refused(auth(command));
     assert_eq!(
-        refused(&mut rig, AuthCommand::Enable),
+        refused(&mut harness, AuthCommand::Enable),
         Rejection::RootUserNotExist
     );
-    rig.ok(auth(add_user(ROOT)));
+    harness.ok(auth(add_user(ROOT)));
     assert_eq!(
-        refused(&mut rig, AuthCommand::Enable),
+        refused(&mut harness, AuthCommand::Enable),
         Rejection::RootRoleNotGranted
     );
-    assert_eq!(refused(&mut rig, add_user(ROOT)), Rejection::UserExists);
-    assert_eq!(refused(&mut rig, add_user("")), Rejection::UserNameEmpty);
-    assert_eq!(refused(&mut rig, add_role("")), Rejection::RoleNameEmpty);
+    assert_eq!(refused(&mut harness, add_user(ROOT)), Rejection::UserExists);
     assert_eq!(
-        refused(&mut rig, grant_role("u", "r")),
+        refused(&mut harness, add_user("")),
+        Rejection::UserNameEmpty
+    );
+    assert_eq!(
+        refused(&mut harness, add_role("")),
+        Rejection::RoleNameEmpty
+    );
+    assert_eq!(
+        refused(&mut harness, grant_role("u", "r")),
         Rejection::UserNotFound
     );
     assert_eq!(
-        refused(&mut rig, grant_role(ROOT, "r")),
+        refused(&mut harness, grant_role(ROOT, "r")),
         Rejection::RoleNotFound
     );
-    rig.ok(auth(add_role("r")));
-    assert_eq!(refused(&mut rig, add_role("r")), Rejection::RoleExists);
+    harness.ok(auth(add_role("r")));
+    assert_eq!(refused(&mut harness, add_role("r")), Rejection::RoleExists);
     assert_eq!(
-        refused(&mut rig, allow("x", Access::Read, "a", "")),
+        refused(&mut harness, allow("x", Access::Read, "a", "")),
         Rejection::RoleNotFound
     );
     assert_eq!(
-        refused(&mut rig, allow("r", Access::Read, "b", "a")),
+        refused(&mut harness, allow("r", Access::Read, "b", "a")),
         Rejection::InvalidAuthManagement
     );
     assert_eq!(
-        refused(&mut rig, revoke_permission("r", "a", "")),
+        refused(&mut harness, revoke_permission("r", "a", "")),
         Rejection::PermissionNotGranted
     );
     assert_eq!(
-        refused(&mut rig, revoke_permission("x", "a", "")),
+        refused(&mut harness, revoke_permission("x", "a", "")),
         Rejection::RoleNotFound
     );
     let unrole = |user: &str, role: &str| AuthCommand::UserRevokeRole {
@@ -154,34 +160,37 @@ fn every_rule_of_management_has_its_refusal() {
         role: role.to_owned(),
     };
     assert_eq!(
-        refused(&mut rig, unrole(ROOT, "r")),
+        refused(&mut harness, unrole(ROOT, "r")),
         Rejection::RoleNotGranted
     );
-    assert_eq!(refused(&mut rig, unrole("x", "r")), Rejection::UserNotFound);
+    assert_eq!(
+        refused(&mut harness, unrole("x", "r")),
+        Rejection::UserNotFound
+    );
     let name = "x".to_owned();
     assert_eq!(
-        refused(&mut rig, AuthCommand::UserDelete { name: name.clone() }),
+        refused(&mut harness, AuthCommand::UserDelete { name: name.clone() }),
         Rejection::UserNotFound
     );
     assert_eq!(
-        refused(&mut rig, AuthCommand::RoleDelete { name: name.clone() }),
+        refused(&mut harness, AuthCommand::RoleDelete { name: name.clone() }),
         Rejection::RoleNotFound
     );
     let change = AuthCommand::UserChangePassword {
         name,
         password: Bytes::new(),
     };
-    assert_eq!(refused(&mut rig, change), Rejection::UserNotFound);
+    assert_eq!(refused(&mut harness, change), Rejection::UserNotFound);
     let token = AuthCommand::GrantToken {
         user: ROOT.to_owned(),
         token: TokenDigest([0; 32]),
         auth_revision: 1,
     };
-    assert_eq!(refused(&mut rig, token), Rejection::AuthNotEnabled);
+    assert_eq!(refused(&mut harness, token), Rejection::AuthNotEnabled);
     // The role root exists without having been added, and cannot be removed while authentication is
     // enabled.
-    rig.ok(auth(grant_role(ROOT, ROOT)));
-    rig.ok(auth(AuthCommand::Enable));
+    harness.ok(auth(grant_role(ROOT, ROOT)));
+    harness.ok(auth(AuthCommand::Enable));
     for command in [
         AuthCommand::UserDelete {
             name: ROOT.to_owned(),
@@ -192,7 +201,7 @@ fn every_rule_of_management_has_its_refusal() {
         unrole(ROOT, ROOT),
     ] {
         assert_eq!(
-            as_user(&mut rig, ROOT, auth(command)),
+            as_user(&mut harness, ROOT, auth(command)),
             Err(Rejection::InvalidAuthManagement)
         );
     }
@@ -200,25 +209,25 @@ fn every_rule_of_management_has_its_refusal() {
 
 #[test]
 fn the_revision_counts_changes_that_invalidate_tokens() {
-    let mut rig = Rig::in_memory();
-    let revision = |rig: &Rig| rig.reader().auth().revision();
-    assert_eq!(revision(&rig), 1);
-    with_users(&mut rig);
+    let mut harness = Harness::in_memory();
+    let revision = |harness: &Harness| harness.reader().auth().revision();
+    assert_eq!(revision(&harness), 1);
+    with_users(&mut harness);
     assert_eq!(
-        revision(&rig),
+        revision(&harness),
         12,
         "eleven changes; switching it on is none"
     );
-    allowed(&mut rig, ROOT, auth(AuthCommand::Enable));
-    allowed(&mut rig, ROOT, auth(grant_role("writer", "rw")));
-    assert_eq!(revision(&rig), 12, "nothing changed");
-    let key_revision = rig.reader().revision();
-    allowed(&mut rig, ROOT, auth(AuthCommand::Disable));
-    assert_eq!(revision(&rig), 13);
-    allowed(&mut rig, ROOT, auth(AuthCommand::Disable));
-    assert_eq!(revision(&rig), 13);
+    allowed(&mut harness, ROOT, auth(AuthCommand::Enable));
+    allowed(&mut harness, ROOT, auth(grant_role("writer", "rw")));
+    assert_eq!(revision(&harness), 12, "nothing changed");
+    let key_revision = harness.reader().revision();
+    allowed(&mut harness, ROOT, auth(AuthCommand::Disable));
+    assert_eq!(revision(&harness), 13);
+    allowed(&mut harness, ROOT, auth(AuthCommand::Disable));
+    assert_eq!(revision(&harness), 13);
     assert_eq!(
-        rig.reader().revision(),
+        harness.reader().revision(),
         key_revision,
         "the keys' revision is another"
     );
@@ -226,26 +235,26 @@ fn the_revision_counts_changes_that_invalidate_tokens() {
 
 #[test]
 fn k10_everything_is_kept_sent_and_the_same_on_every_member() {
-    for [mut rig, mut other] in [
-        [Rig::on_disk(), Rig::in_memory()],
-        [Rig::in_memory(), Rig::on_disk()],
+    for [mut harness, mut other] in [
+        [Harness::on_disk(), Harness::in_memory()],
+        [Harness::in_memory(), Harness::on_disk()],
     ] {
-        with_users(&mut rig);
-        rig.flush();
-        other.take_over(&rig);
-        assert_eq!(other.reader().auth(), rig.reader().auth());
-        allowed(&mut rig, ROOT, auth(revoke_permission("ro", "a", "m")));
-        denied(&mut rig, "none", put("b", "1"));
-        let before = rig.reader().auth();
-        rig.crash();
-        assert_eq!(rig.reader().auth(), before);
-        rig.flush();
-        rig.restart();
-        assert_eq!(rig.reader().auth(), before);
-        other.catch_up(&rig);
+        with_users(&mut harness);
+        harness.flush();
+        other.take_over(&harness);
+        assert_eq!(other.reader().auth(), harness.reader().auth());
+        allowed(&mut harness, ROOT, auth(revoke_permission("ro", "a", "m")));
+        denied(&mut harness, "none", put("b", "1"));
+        let before = harness.reader().auth();
+        harness.crash();
+        assert_eq!(harness.reader().auth(), before);
+        harness.flush();
+        harness.restart();
+        assert_eq!(harness.reader().auth(), before);
+        other.catch_up(&harness);
         assert_eq!(
             (other.reader().auth(), other.everything()),
-            (before, rig.everything())
+            (before, harness.everything())
         );
         denied(&mut other, "reader", txn_reading("b"));
     }
@@ -262,11 +271,11 @@ fn txn_reading(key: &str) -> Command {
 
 #[test]
 fn the_identity_is_checked_first() {
-    let mut rig = Rig::in_memory();
-    with_users(&mut rig);
-    let current = user(&rig, "writer");
+    let mut harness = Harness::in_memory();
+    with_users(&mut harness);
+    let current = user(&harness, "writer");
     assert_eq!(
-        rig.reply_to(Identity::default(), put("b", "1")).result,
+        harness.reply_to(Identity::default(), put("b", "1")).result,
         Err(Rejection::UserNameEmpty)
     );
     let old = Identity {
@@ -274,7 +283,7 @@ fn the_identity_is_checked_first() {
         ..current
     };
     assert_eq!(
-        rig.reply_to(old.clone(), put("b", "1")).result.err(),
+        harness.reply_to(old.clone(), put("b", "1")).result.err(),
         None,
         "the present rights count"
     );
@@ -284,26 +293,28 @@ fn the_identity_is_checked_first() {
         auth_revision: old.auth_revision,
     };
     assert!(
-        rig.reply_to(Identity::cluster(), auth(login))
+        harness
+            .reply_to(Identity::cluster(), auth(login))
             .result
             .is_ok(),
         "the password is still the same"
     );
     assert_eq!(
-        rig.reply_to(old, auth(add_user("x"))).result,
+        harness.reply_to(old, auth(add_user("x"))).result,
         Err(Rejection::PermissionDenied)
     );
-    denied(&mut rig, "gone", put("b", "1"));
-    let root = user(&rig, ROOT);
-    allowed(&mut rig, ROOT, auth(add_user("y")));
+    denied(&mut harness, "gone", put("b", "1"));
+    let root = user(&harness, ROOT);
+    allowed(&mut harness, ROOT, auth(add_user("y")));
     assert!(
-        rig.reply_to(root.clone(), auth(add_user("x")))
+        harness
+            .reply_to(root.clone(), auth(add_user("x")))
             .result
             .is_ok(),
         "root is looked up"
     );
     allowed(
-        &mut rig,
+        &mut harness,
         ROOT,
         auth(AuthCommand::UserChangePassword {
             name: ROOT.to_owned(),
@@ -312,40 +323,45 @@ fn the_identity_is_checked_first() {
     );
     for _ in 0..2 {
         assert_eq!(
-            rig.reply_to(root.clone(), auth(add_user("z"))).result,
+            harness.reply_to(root.clone(), auth(add_user("z"))).result,
             Err(Rejection::InvalidAuthToken)
         );
-        rig.flush();
-        rig.restart();
+        harness.flush();
+        harness.restart();
     }
     assert!(
-        rig.reply_to(Identity::cluster(), put("z", "1"))
+        harness
+            .reply_to(Identity::cluster(), put("z", "1"))
             .result
             .is_ok()
     );
     assert_eq!(
-        rig.reply_to(Identity::default(), grant(7)).result,
+        harness.reply_to(Identity::default(), grant(7)).result,
         Err(Rejection::UserNameEmpty)
     );
 }
 
 #[test]
 fn writing_needs_writing_and_showing_needs_reading() {
-    let mut rig = Rig::in_memory();
-    with_users(&mut rig);
-    allowed(&mut rig, ROOT, auth(add_user("blind")));
-    allowed(&mut rig, ROOT, auth(add_role("wo")));
-    allowed(&mut rig, ROOT, auth(allow("wo", Access::Write, "a", "m")));
-    allowed(&mut rig, ROOT, auth(grant_role("blind", "wo")));
+    let mut harness = Harness::in_memory();
+    with_users(&mut harness);
+    allowed(&mut harness, ROOT, auth(add_user("blind")));
+    allowed(&mut harness, ROOT, auth(add_role("wo")));
+    allowed(
+        &mut harness,
+        ROOT,
+        auth(allow("wo", Access::Write, "a", "m")),
+    );
+    allowed(&mut harness, ROOT, auth(grant_role("blind", "wo")));
     for name in ["reader", "none"] {
-        denied(&mut rig, name, put("b", "1"));
-        denied(&mut rig, name, delete("b", "c"));
+        denied(&mut harness, name, put("b", "1"));
+        denied(&mut harness, name, delete("b", "c"));
     }
     for name in ["writer", "blind"] {
-        allowed(&mut rig, name, put("b", "1"));
-        denied(&mut rig, name, put("m", "1"));
-        denied(&mut rig, name, delete("b", "z"));
-        denied(&mut rig, name, delete("b", "\0"));
+        allowed(&mut harness, name, put("b", "1"));
+        denied(&mut harness, name, put("m", "1"));
+        denied(&mut harness, name, delete("b", "z"));
+        denied(&mut harness, name, delete("b", "\0"));
     }
     let showing = Command::Put(PutRequest {
         prev_kv: true,
@@ -356,24 +372,28 @@ fn writing_needs_writing_and_showing_needs_reading() {
         prev_kv: true,
     });
     for command in [showing, deleting] {
-        denied(&mut rig, "blind", command.clone());
-        allowed(&mut rig, "writer", command);
+        denied(&mut harness, "blind", command.clone());
+        allowed(&mut harness, "writer", command);
     }
     for name in ["writer", "reader", "none"] {
-        denied(&mut rig, name, compact(2));
-        denied(&mut rig, name, Command::LeaseCheckpoint(Vec::new()));
-        denied(&mut rig, name, auth(AuthCommand::Disable));
+        denied(&mut harness, name, compact(2));
+        denied(&mut harness, name, Command::LeaseCheckpoint(Vec::new()));
+        denied(&mut harness, name, auth(AuthCommand::Disable));
     }
-    allowed(&mut rig, ROOT, compact(2));
+    allowed(&mut harness, ROOT, compact(2));
 }
 
 /// CVE-2026-33343 and similar ones: nested parts of a transaction are checked too.
 #[test]
 fn no_part_of_a_transaction_is_passed_over() {
-    let mut rig = Rig::in_memory();
-    with_users(&mut rig);
-    rig.reply_to(Identity::cluster(), grant(1)).result.unwrap();
-    rig.reply_to(Identity::cluster(), put_leased("z", 1))
+    let mut harness = Harness::in_memory();
+    with_users(&mut harness);
+    harness
+        .reply_to(Identity::cluster(), grant(1))
+        .result
+        .unwrap();
+    harness
+        .reply_to(Identity::cluster(), put_leased("z", 1))
         .result
         .unwrap();
     let range = |key: &str| Op::Range(RangeRequest::new(KeyRange::Single(bytes(key))));
@@ -404,7 +424,7 @@ fn no_part_of_a_transaction_is_passed_over() {
     for op in hidden {
         let write = Op::Put(put_request("c", "1"));
         denied(
-            &mut rig,
+            &mut harness,
             "writer",
             Command::Txn(txn(vec![write.clone(), op.clone()])),
         );
@@ -412,25 +432,29 @@ fn no_part_of_a_transaction_is_passed_over() {
             failure: vec![op.clone()],
             ..txn(vec![write.clone()])
         };
-        denied(&mut rig, "writer", Command::Txn(failure));
+        denied(&mut harness, "writer", Command::Txn(failure));
         let inner = Op::Txn(TxnRequest {
             failure: vec![op],
             ..TxnRequest::default()
         });
-        denied(&mut rig, "writer", Command::Txn(txn(vec![write, inner])));
+        denied(
+            &mut harness,
+            "writer",
+            Command::Txn(txn(vec![write, inner])),
+        );
     }
     let comparing = TxnRequest {
         compares: vec![exists("z")],
         ..txn(vec![Op::Put(put_request("c", "1"))])
     };
-    denied(&mut rig, "writer", Command::Txn(comparing));
+    denied(&mut harness, "writer", Command::Txn(comparing));
     let fine = TxnRequest {
         compares: vec![exists("b")],
         failure: vec![range("b")],
         ..txn(vec![range("a")])
     };
     allowed(
-        &mut rig,
+        &mut harness,
         "writer",
         Command::Txn(TxnRequest {
             success: vec![Op::Put(put_request("c", "1"))],
@@ -449,51 +473,52 @@ fn exists(key: &str) -> Compare {
 
 #[test]
 fn a_lease_belongs_to_users_that_may_write_all_its_keys() {
-    let mut rig = Rig::in_memory();
-    with_users(&mut rig);
-    allowed(&mut rig, "writer", grant(1));
-    allowed(&mut rig, "writer", put_leased("b", 1));
-    denied(&mut rig, "reader", revoke(1));
-    rig.reply_to(Identity::cluster(), put_leased("z", 1))
+    let mut harness = Harness::in_memory();
+    with_users(&mut harness);
+    allowed(&mut harness, "writer", grant(1));
+    allowed(&mut harness, "writer", put_leased("b", 1));
+    denied(&mut harness, "reader", revoke(1));
+    harness
+        .reply_to(Identity::cluster(), put_leased("z", 1))
         .result
         .unwrap();
-    denied(&mut rig, "writer", put_leased("c", 1));
-    denied(&mut rig, "writer", revoke(1));
-    allowed(&mut rig, ROOT, revoke(1));
+    denied(&mut harness, "writer", put_leased("c", 1));
+    denied(&mut harness, "writer", revoke(1));
+    allowed(&mut harness, ROOT, revoke(1));
 }
 
 /// Another user could otherwise end a client's session before it has claimed anything, or attach a
 /// key of its own.
 #[test]
 fn a_lease_without_keys_belongs_to_its_owner() {
-    let mut rig = Rig::in_memory();
-    rig.ok(grant(1));
-    with_users(&mut rig);
-    allowed(&mut rig, ROOT, auth(add_user("other")));
-    allowed(&mut rig, ROOT, auth(grant_role("other", "rw")));
-    allowed(&mut rig, "other", put_leased("b", 1));
-    allowed(&mut rig, "writer", grant(2));
-    denied(&mut rig, "other", put_leased("b", 2));
-    denied(&mut rig, "other", revoke(2));
-    allowed(&mut rig, "writer", put_leased("c", 2));
-    allowed(&mut rig, "other", put_leased("d", 2));
+    let mut harness = Harness::in_memory();
+    harness.ok(grant(1));
+    with_users(&mut harness);
+    allowed(&mut harness, ROOT, auth(add_user("other")));
+    allowed(&mut harness, ROOT, auth(grant_role("other", "rw")));
+    allowed(&mut harness, "other", put_leased("b", 1));
+    allowed(&mut harness, "writer", grant(2));
+    denied(&mut harness, "other", put_leased("b", 2));
+    denied(&mut harness, "other", revoke(2));
+    allowed(&mut harness, "writer", put_leased("c", 2));
+    allowed(&mut harness, "other", put_leased("d", 2));
     for key in ["c", "d"] {
-        allowed(&mut rig, "writer", delete(key, ""));
+        allowed(&mut harness, "writer", delete(key, ""));
     }
-    denied(&mut rig, "other", revoke(2));
-    allowed(&mut rig, "writer", revoke(2));
-    allowed(&mut rig, "writer", grant(3));
-    allowed(&mut rig, ROOT, put_leased("z", 3));
-    allowed(&mut rig, ROOT, revoke(3));
+    denied(&mut harness, "other", revoke(2));
+    allowed(&mut harness, "writer", revoke(2));
+    allowed(&mut harness, "writer", grant(3));
+    allowed(&mut harness, ROOT, put_leased("z", 3));
+    allowed(&mut harness, ROOT, revoke(3));
 }
 
 #[test]
 fn only_its_owner_uses_a_lease_with_a_chosen_id() {
-    let mut rig = Rig::in_memory();
-    with_users(&mut rig);
+    let mut harness = Harness::in_memory();
+    with_users(&mut harness);
     let id = LeaseId::new(1);
     allowed(
-        &mut rig,
+        &mut harness,
         "writer",
         Command::LeaseGrant {
             id,
@@ -501,9 +526,9 @@ fn only_its_owner_uses_a_lease_with_a_chosen_id() {
             is_chosen: true,
         },
     );
-    allowed(&mut rig, "writer", put_leased("b", 1));
-    rig.flush();
-    rig.restart();
+    allowed(&mut harness, "writer", put_leased("b", 1));
+    harness.flush();
+    harness.restart();
     let in_txn = Command::Txn(txn(vec![Op::Put(PutRequest {
         lease: id,
         ..put_request("c", "")
@@ -516,24 +541,25 @@ fn only_its_owner_uses_a_lease_with_a_chosen_id() {
         Command::Recipe(claim.encode()),
     ] {
         assert_eq!(
-            as_user(&mut rig, ROOT, command.clone()),
+            as_user(&mut harness, ROOT, command.clone()),
             Err(Rejection::LeaseNotFound),
             "{command:?}"
         );
-        denied(&mut rig, "reader", command.clone());
-        allowed(&mut rig, "writer", command);
+        denied(&mut harness, "reader", command.clone());
+        allowed(&mut harness, "writer", command);
     }
-    rig.reply_to(Identity::cluster(), put_leased("e", 1))
+    harness
+        .reply_to(Identity::cluster(), put_leased("e", 1))
         .result
         .unwrap();
-    allowed(&mut rig, ROOT, revoke(1));
+    allowed(&mut harness, ROOT, revoke(1));
 }
 
 #[test]
 fn a_new_user_does_not_own_the_leases_of_a_deleted_one_with_its_name() {
-    let mut rig = Rig::in_memory();
-    with_users(&mut rig);
-    allowed(&mut rig, "writer", grant(1));
+    let mut harness = Harness::in_memory();
+    with_users(&mut harness);
+    allowed(&mut harness, "writer", grant(1));
     for command in [
         AuthCommand::UserDelete {
             name: "writer".to_owned(),
@@ -541,66 +567,66 @@ fn a_new_user_does_not_own_the_leases_of_a_deleted_one_with_its_name() {
         add_user("writer"),
         grant_role("writer", "rw"),
     ] {
-        allowed(&mut rig, ROOT, auth(command));
+        allowed(&mut harness, ROOT, auth(command));
     }
-    rig.flush();
-    rig.restart();
-    denied(&mut rig, "writer", revoke(1));
-    denied(&mut rig, "writer", put_leased("b", 1));
-    allowed(&mut rig, ROOT, revoke(1));
+    harness.flush();
+    harness.restart();
+    denied(&mut harness, "writer", revoke(1));
+    denied(&mut harness, "writer", put_leased("b", 1));
+    allowed(&mut harness, ROOT, revoke(1));
 }
 
 #[test]
-fn a_new_user_does_not_get_the_answers_of_a_deleted_one_with_its_name() {
-    let mut rig = Rig::in_memory();
-    with_users(&mut rig);
-    let is_executed = |rig: &mut Rig| {
-        let before = rig.reader().revision();
-        allowed(rig, "writer", increment_once("b"));
-        rig.reader().revision() > before
+fn a_new_user_does_not_get_the_responses_of_a_deleted_one_with_its_name() {
+    let mut harness = Harness::in_memory();
+    with_users(&mut harness);
+    let is_executed = |harness: &mut Harness| {
+        let before = harness.reader().revision();
+        allowed(harness, "writer", increment_once("b"));
+        harness.reader().revision() > before
     };
-    assert!(is_executed(&mut rig));
+    assert!(is_executed(&mut harness));
     let name = || "writer".to_owned();
     allowed(
-        &mut rig,
+        &mut harness,
         ROOT,
         auth(AuthCommand::UserChangePassword {
             name: name(),
             password: bytes("new"),
         }),
     );
-    allowed(&mut rig, ROOT, auth(grant_role("writer", "ro")));
-    rig.flush();
-    rig.restart();
-    assert!(!is_executed(&mut rig), "it is still the same user");
+    allowed(&mut harness, ROOT, auth(grant_role("writer", "ro")));
+    harness.flush();
+    harness.restart();
+    assert!(!is_executed(&mut harness), "it is still the same user");
     for command in [
         AuthCommand::UserDelete { name: name() },
         add_user("writer"),
         grant_role("writer", "rw"),
     ] {
-        allowed(&mut rig, ROOT, auth(command));
+        allowed(&mut harness, ROOT, auth(command));
     }
-    assert!(is_executed(&mut rig));
+    assert!(is_executed(&mut harness));
     assert!(
-        !is_executed(&mut rig),
-        "the new user has an answer of its own"
+        !is_executed(&mut harness),
+        "the new user has a response of its own"
     );
 }
 
 #[test]
 fn a_login_is_current_until_its_user_gets_another_password() {
-    let mut rig = Rig::in_memory();
-    with_users(&mut rig);
-    let login = rig.reader().auth().revision();
+    let mut harness = Harness::in_memory();
+    with_users(&mut harness);
+    let login = harness.reader().auth().revision();
     allowed(
-        &mut rig,
+        &mut harness,
         ROOT,
         auth(AuthCommand::UserChangePassword {
             name: "writer".to_owned(),
             password: bytes("new"),
         }),
     );
-    let users = rig.reader().auth();
+    let users = harness.reader().auth();
     assert!(
         !users.is_login_current("writer", login)
             && users.is_login_current("writer", users.revision())
@@ -614,29 +640,29 @@ fn a_login_is_current_until_its_user_gets_another_password() {
 
 #[test]
 fn a_notice_does_not_take_a_lease_from_its_owner() {
-    let mut rig = Rig::in_memory();
-    with_users(&mut rig);
-    allowed(&mut rig, "writer", grant(1));
-    let may_write = allow("sessions", Access::Write, "/-/_sessions/", "/-/_sessions0");
+    let mut harness = Harness::in_memory();
+    with_users(&mut harness);
+    allowed(&mut harness, "writer", grant(1));
+    let may_write = allow("sessions", Access::Write, "/a/_sessions/", "/a/_sessions0");
     for command in [
         add_role("sessions"),
         may_write,
         grant_role("writer", "sessions"),
     ] {
-        allowed(&mut rig, ROOT, auth(command));
+        allowed(&mut harness, ROOT, auth(command));
     }
-    allowed(&mut rig, "writer", put_leased("/-/_sessions/1", 1));
-    allowed(&mut rig, ROOT, put_leased("/-/_notices/1", 1));
-    allowed(&mut rig, "writer", put_leased("b", 1));
-    allowed(&mut rig, "writer", revoke(1));
+    allowed(&mut harness, "writer", put_leased("/a/_sessions/1", 1));
+    allowed(&mut harness, ROOT, put_leased("/a/_notices/1", 1));
+    allowed(&mut harness, "writer", put_leased("/a/_sessions/other", 1));
+    allowed(&mut harness, "writer", revoke(1));
 }
 
 #[test]
 fn a_transaction_checks_each_lease() {
-    let mut rig = Rig::in_memory();
-    with_users(&mut rig);
+    let mut harness = Harness::in_memory();
+    with_users(&mut harness);
     for lease in 1..=3 {
-        allowed(&mut rig, "writer", grant(lease));
+        allowed(&mut harness, "writer", grant(lease));
     }
     let puts_on = |leases: &[i64]| {
         let put = |(nth, lease): (usize, &i64)| {
@@ -651,26 +677,27 @@ fn a_transaction_checks_each_lease() {
             .map(put)
             .collect()))]))
     };
-    allowed(&mut rig, "writer", puts_on(&[1, 2, 1, 2, 1, 2]));
-    allowed(&mut rig, ROOT, put_leased("z", 2));
-    denied(&mut rig, "writer", puts_on(&[1, 2]));
+    allowed(&mut harness, "writer", puts_on(&[1, 2, 1, 2, 1, 2]));
+    allowed(&mut harness, ROOT, put_leased("z", 2));
+    denied(&mut harness, "writer", puts_on(&[1, 2]));
 }
 
 /// The keys on these leases decide whether a repeated request is executed again.
 #[test]
 fn no_client_attaches_a_key_to_a_lease_of_the_cluster() {
-    let mut rig = Rig::in_memory();
+    let mut harness = Harness::in_memory();
     let lease = LeaseId::of_the_cluster(7);
-    rig.reply_to(
-        Identity::cluster(),
-        Command::LeaseGrant {
-            id: lease,
-            ttl: 60,
-            is_chosen: false,
-        },
-    )
-    .result
-    .unwrap();
+    harness
+        .reply_to(
+            Identity::cluster(),
+            Command::LeaseGrant {
+                id: lease,
+                ttl: 60,
+                is_chosen: false,
+            },
+        )
+        .result
+        .unwrap();
     let put = Op::Put(PutRequest {
         lease,
         ..put_request("b", "1")
@@ -686,16 +713,16 @@ fn no_client_attaches_a_key_to_a_lease_of_the_cluster() {
     ];
     for command in &commands {
         assert_eq!(
-            rig.refused(command.clone()),
+            harness.refused(command.clone()),
             Rejection::PermissionDenied,
             "{command:?}"
         );
     }
-    with_users(&mut rig);
+    with_users(&mut harness);
     for command in commands {
-        denied(&mut rig, ROOT, command);
+        denied(&mut harness, ROOT, command);
     }
-    assert!(rig.keys_of(lease).is_empty());
+    assert!(harness.keys_of(lease).is_empty());
 }
 
 fn acquire(prefix: &str, session: i64) -> Command {
@@ -716,8 +743,8 @@ fn acquire(prefix: &str, session: i64) -> Command {
 /// A client that wants a lock needs to read its line and to write its own place, and nothing more.
 #[test]
 fn a_recipe_needs_rights_to_the_keys_that_it_touches() {
-    let mut rig = Rig::in_memory();
-    with_users(&mut rig);
+    let mut harness = Harness::in_memory();
+    with_users(&mut harness);
     let own = |key: Bytes| AuthCommand::RoleGrantPermission {
         role: "ro".to_owned(),
         permission: Permission {
@@ -726,7 +753,7 @@ fn a_recipe_needs_rights_to_the_keys_that_it_touches() {
         },
     };
     let record = own(contender_key(&bytes("sessions/"), LeaseId::new(9)));
-    let place = own(contender_key(&bytes("x/a/"), LeaseId::new(9)));
+    let key = own(contender_key(&bytes("x/a/"), LeaseId::new(9)));
     let prefix = KeyRange::prefix(bytes("x/a/"));
     let see = AuthCommand::RoleGrantPermission {
         role: "ro".to_owned(),
@@ -735,17 +762,22 @@ fn a_recipe_needs_rights_to_the_keys_that_it_touches() {
             range: prefix,
         },
     };
-    rig.reply_to(Identity::cluster(), acquire("x/a/", 8))
+    harness
+        .reply_to(Identity::cluster(), acquire("x/a/", 8))
         .result
         .unwrap();
-    for needed in [record, place, see] {
-        denied(&mut rig, "reader", acquire("x/a/", 9));
-        assert_eq!(rig.reader().leases().len(), 1, "no session is left behind");
-        allowed(&mut rig, ROOT, auth(needed));
+    for needed in [record, key, see] {
+        denied(&mut harness, "reader", acquire("x/a/", 9));
+        assert_eq!(
+            harness.reader().leases().len(),
+            1,
+            "no session is left behind"
+        );
+        allowed(&mut harness, ROOT, auth(needed));
     }
-    allowed(&mut rig, "reader", acquire("x/a/", 9));
-    denied(&mut rig, "reader", acquire("x/a/", 10));
-    denied(&mut rig, "none", acquire("x/a/", 11));
+    allowed(&mut harness, "reader", acquire("x/a/", 9));
+    denied(&mut harness, "reader", acquire("x/a/", 10));
+    denied(&mut harness, "none", acquire("x/a/", 11));
 }
 
 fn increment_once(key: &str) -> Command {
@@ -770,30 +802,30 @@ fn increment_once(key: &str) -> Command {
 
 /// Idempotent requests need no further rights: members manage the records of their outcomes.
 #[test]
-fn an_answer_is_kept_where_its_user_may_not_write() {
-    let mut rig = Rig::in_memory();
-    with_users(&mut rig);
-    denied(&mut rig, "writer", increment_once("z"));
-    allowed(&mut rig, "writer", increment_once("b"));
+fn a_response_is_kept_where_its_user_may_not_write() {
+    let mut harness = Harness::in_memory();
+    with_users(&mut harness);
+    denied(&mut harness, "writer", increment_once("z"));
+    allowed(&mut harness, "writer", increment_once("b"));
     assert_eq!(
-        rig.keys_of(LeaseId::of_the_cluster(90)),
+        harness.keys_of(LeaseId::of_the_cluster(90)),
         [bytes("z/answer")]
     );
 }
 
 #[test]
 fn changes_of_tokens_are_reported() {
-    let mut rig = Rig::in_memory();
-    with_users(&mut rig);
-    let root = user(&rig, ROOT);
-    let told = |rig: &mut Rig, command: AuthCommand| {
-        let next = rig.machine().applied().0.unwrap().index.get() + 1;
-        let entry = super::rig::entry_of(next, Identity::cluster(), auth(command));
-        rig.machine().apply(vec![entry]).unwrap().batch.auth
+    let mut harness = Harness::in_memory();
+    with_users(&mut harness);
+    let root = user(&harness, ROOT);
+    let reported = |harness: &mut Harness, command: AuthCommand| {
+        let next = harness.machine().applied().0.unwrap().index.get() + 1;
+        let entry = super::harness::entry_of(next, Identity::cluster(), auth(command));
+        harness.machine().apply(vec![entry]).unwrap().batch.auth
     };
     let token = TokenDigest([7; 32]);
-    let granted = told(
-        &mut rig,
+    let granted = reported(
+        &mut harness,
         AuthCommand::GrantToken {
             user: "reader".to_owned(),
             token,
@@ -801,15 +833,15 @@ fn changes_of_tokens_are_reported() {
         },
     );
     assert!(
-        matches!(&granted[..], [AuthChange::TokenGranted { user, token: told, .. }] if user == "reader" && *told == token)
+        matches!(&granted[..], [AuthChange::TokenGranted { user, token: reported, .. }] if user == "reader" && *reported == token)
     );
     let password = Bytes::new();
     let revoked = [AuthChange::TokensRevoked {
         user: "reader".to_owned(),
     }];
     assert_eq!(
-        told(
-            &mut rig,
+        reported(
+            &mut harness,
             AuthCommand::UserChangePassword {
                 name: "reader".to_owned(),
                 password
@@ -823,10 +855,10 @@ fn changes_of_tokens_are_reported() {
         token,
         auth_revision: root.auth_revision,
     };
-    assert_eq!(told(&mut rig, late), []);
+    assert_eq!(reported(&mut harness, late), []);
     assert_eq!(
-        told(
-            &mut rig,
+        reported(
+            &mut harness,
             AuthCommand::UserDelete {
                 name: "reader".to_owned()
             }
@@ -834,22 +866,22 @@ fn changes_of_tokens_are_reported() {
         revoked
     );
     assert_eq!(
-        told(&mut rig, AuthCommand::Disable),
+        reported(&mut harness, AuthCommand::Disable),
         [AuthChange::AllTokensRevoked]
     );
-    assert_eq!(told(&mut rig, AuthCommand::Disable), []);
+    assert_eq!(reported(&mut harness, AuthCommand::Disable), []);
 }
 
 #[test]
 fn a_user_without_a_password_does_not_get_one() {
-    let mut rig = Rig::in_memory();
-    rig.ok(auth(AuthCommand::UserAdd {
+    let mut harness = Harness::in_memory();
+    harness.ok(auth(AuthCommand::UserAdd {
         name: "cn".to_owned(),
         password: None,
     }));
-    rig.ok(auth(AuthCommand::UserChangePassword {
+    harness.ok(auth(AuthCommand::UserChangePassword {
         name: "cn".to_owned(),
         password: bytes("hash"),
     }));
-    assert_eq!(rig.reader().auth().user("cn").unwrap().password(), None);
+    assert_eq!(harness.reader().auth().user("cn").unwrap().password(), None);
 }

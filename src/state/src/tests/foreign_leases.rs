@@ -10,18 +10,18 @@ use recipes::{
 };
 
 use super::grants::{secured, subject, writer_of};
-use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased, put_request, revoke};
+use super::harness::{Harness, bytes, delete, grant, lock, put, put_leased, put_request, revoke};
 use crate::{DataSize, Outcome};
 
 const READ_WRITE: [Right; 2] = [Right::Read, Right::Write];
 
-fn run(rig: &mut Rig, who: &Identity, command: Command) -> Result<Outcome, Rejection> {
-    rig.reply_to(who.clone(), command).result
+fn run(harness: &mut Harness, who: &Identity, command: Command) -> Result<Outcome, Rejection> {
+    harness.reply_to(who.clone(), command).result
 }
 
 #[test]
 fn an_admin_attaches_no_key_to_a_lease_with_keys_of_another_tenant() {
-    let mut rig = secured();
+    let mut harness = secured();
     let owner = subject("owner", &READ_WRITE, "/");
     let admin = subject("admin", &READ_WRITE, "/a/");
     for command in [
@@ -29,9 +29,9 @@ fn an_admin_attaches_no_key_to_a_lease_with_keys_of_another_tenant() {
         put_leased("/b/locks/x/1", 1),
         put_leased("/a/elections/x/1", 1),
     ] {
-        run(&mut rig, &owner, command).unwrap();
+        run(&mut harness, &owner, command).unwrap();
     }
-    let term = rig.reader().revision();
+    let term = harness.reader().revision();
     let proclaim = |about| {
         let proclaim = Proclaim {
             prefix: bytes("/a/elections/x/"),
@@ -48,40 +48,11 @@ fn an_admin_attaches_no_key_to_a_lease_with_keys_of_another_tenant() {
         })
     };
     assert_eq!(
-        run(&mut rig, &admin, proclaim(about())),
+        run(&mut harness, &admin, proclaim(about())),
         Err(Rejection::PermissionDenied)
     );
-    run(&mut rig, &admin, proclaim(None)).unwrap();
-    run(&mut rig, &owner, proclaim(about())).unwrap();
-}
-
-#[test]
-fn a_leadership_without_its_candidacy_needs_the_right_to_be_a_candidate() {
-    let mut rig = secured();
-    let candidates = "/a/priority-elections/x/candidates/";
-    let [owner, other] = ["owner", "other"].map(|name| writer_of(name, ["/b/", candidates]));
-    run(&mut rig, &owner, grant(1)).unwrap();
-    run(
-        &mut rig,
-        &Identity::cluster(),
-        put_leased("/a/priority-elections/x/leader", 1),
-    )
-    .unwrap();
-    let of_another_tenant = writer_of("owner", ["/c/", candidates]);
-    assert_eq!(
-        run(&mut rig, &of_another_tenant, put_leased("/c/k", 1)),
-        Err(Rejection::PermissionDenied)
-    );
-    for key in ["/b/first", "/b/second"] {
-        run(&mut rig, &owner, put_leased(key, 1)).unwrap();
-    }
-    // The leadership also holds the lock `/a` of etcd's API.
-    for refused in [other, writer_of("owner", ["/b/"])] {
-        assert_eq!(
-            run(&mut rig, &refused, put_leased("/b/third", 1)),
-            Err(Rejection::PermissionDenied)
-        );
-    }
+    run(&mut harness, &admin, proclaim(None)).unwrap();
+    run(&mut harness, &owner, proclaim(about())).unwrap();
 }
 
 fn session(namespace: &str, lease: i64) -> OpenSession {
@@ -99,27 +70,27 @@ fn session(namespace: &str, lease: i64) -> OpenSession {
 
 #[test]
 fn only_its_owner_makes_a_session_span_namespaces() {
-    let mut rig = secured();
+    let mut harness = secured();
     let owner = subject("owner", &READ_WRITE, "/");
     let other = subject("other", &READ_WRITE, "/");
     run(
-        &mut rig,
+        &mut harness,
         &owner,
         Command::Recipe(recipes::Command::from(session("a", 1)).encode()),
     )
     .unwrap();
-    run(&mut rig, &other, put_leased("/a/kv/k", 1)).unwrap();
+    run(&mut harness, &other, put_leased("/a/kv/k", 1)).unwrap();
     assert_eq!(
-        run(&mut rig, &other, put_leased("/b/kv/k", 1)),
+        run(&mut harness, &other, put_leased("/b/kv/k", 1)),
         Err(Rejection::PermissionDenied)
     );
-    run(&mut rig, &owner, put_leased("/b/kv/k", 1)).unwrap();
+    run(&mut harness, &owner, put_leased("/b/kv/k", 1)).unwrap();
 }
 
 /// Executes a command once for each `record`. With the same fingerprint, a record is as good as a
 /// forged one.
 fn once(
-    rig: &mut Rig,
+    harness: &mut Harness,
     who: &Identity,
     record: &str,
     command: recipes::Command,
@@ -134,15 +105,15 @@ fn once(
         ttl: 60,
         command,
     });
-    match run(rig, who, Command::Recipe(once.encode())) {
+    match run(harness, who, Command::Recipe(once.encode())) {
         Ok(Outcome::Recipe(recipes::Outcome::Idempotent(outcome))) => *outcome,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn a_stored_answer_names_only_a_session_of_its_client_and_its_namespace() {
-    let mut rig = secured();
+fn a_stored_response_names_only_a_session_of_its_client_and_its_namespace() {
+    let mut harness = secured();
     let client = subject("client", &READ_WRITE, "/");
     let victim = subject("victim", &READ_WRITE, "/");
     let open = |namespace, lease| recipes::Command::OpenSession(session(namespace, lease));
@@ -152,11 +123,11 @@ fn a_stored_answer_names_only_a_session_of_its_client_and_its_namespace() {
         (3, &client, "a", true),
     ] {
         let record = format!("/a/_requests/client/{lease}");
-        once(&mut rig, owner, &record, open(namespace, lease));
+        once(&mut harness, owner, &record, open(namespace, lease));
         // The stored answer stays valid, although its id can belong to another client by now.
         assert!(
             matches!(
-                once(&mut rig, &client, &record, open("a", 9)),
+                once(&mut harness, &client, &record, open("a", 9)),
                 IdempotentOutcome::Before { .. }
             ),
             "{lease}"
@@ -166,9 +137,14 @@ fn a_stored_answer_names_only_a_session_of_its_client_and_its_namespace() {
             Session::New(session("a", 9)),
             Enqueue::Enqueue { waiting_max: None },
         );
-        once(&mut rig, &client, &record, recipes::Command::Claim(claim));
+        once(
+            &mut harness,
+            &client,
+            &record,
+            recipes::Command::Claim(claim),
+        );
         assert_eq!(
-            rig.reader().is_attached(
+            harness.reader().is_attached(
                 LeaseId::new(lease),
                 format!("/a/locks/x/{lease}").as_bytes()
             ),
@@ -178,19 +154,19 @@ fn a_stored_answer_names_only_a_session_of_its_client_and_its_namespace() {
 }
 
 #[test]
-fn a_writer_of_the_namespace_forges_no_stored_answer() {
-    let mut rig = secured();
+fn a_writer_of_the_namespace_forges_no_stored_response() {
+    let mut harness = secured();
     let record = "/a/_requests/victim/1";
     let victim = subject("victim", &READ_WRITE, "/");
     let forger = subject("forger", &READ_WRITE, "/a/");
     let open = |lease| recipes::Command::OpenSession(session("a", lease));
-    once(&mut rig, &victim, record, open(0x55));
-    let answer = rig
+    once(&mut harness, &victim, record, open(0x55));
+    let response = harness
         .reader()
         .get_at(record.as_bytes(), Revision::ZERO)
         .unwrap()
         .unwrap();
-    let value: Bytes = answer
+    let value: Bytes = response
         .value
         .iter()
         .map(|byte| if *byte == 0x55 { 7 } else { *byte })
@@ -203,30 +179,35 @@ fn a_writer_of_the_namespace_forges_no_stored_answer() {
         })
     };
     assert_eq!(
-        run(&mut rig, &forger, forge(true)),
+        run(&mut harness, &forger, forge(true)),
         Err(Rejection::PermissionDenied)
     );
     assert!(matches!(
-        once(&mut rig, &victim, record, open(2)),
+        once(&mut harness, &victim, record, open(2)),
         IdempotentOutcome::Before { .. }
     ));
-    // Without its lease, the key is no answer.
-    run(&mut rig, &forger, forge(false)).unwrap();
+    // Without its lease, the key is no response.
+    run(&mut harness, &forger, forge(false)).unwrap();
     assert!(matches!(
-        once(&mut rig, &victim, record, open(3)),
+        once(&mut harness, &victim, record, open(3)),
         IdempotentOutcome::First(_)
     ));
 }
 
 #[test]
 fn guards_share_the_budget_of_their_command() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &READ_WRITE, "/a/");
-    let token = rig.reader().revision().next();
+    let token = harness.reader().revision().next();
     for number in 0..240 {
-        run(&mut rig, &user, put(&format!("/a/locks/x/{number}"), "")).unwrap();
         run(
-            &mut rig,
+            &mut harness,
+            &user,
+            put(&format!("/a/locks/x/{number}"), ""),
+        )
+        .unwrap();
+        run(
+            &mut harness,
             &user,
             put(&format!("/a/data/{}/{number}", number % 2), ""),
         )
@@ -242,23 +223,27 @@ fn guards_share_the_budget_of_their_command() {
         command: Box::new(command),
     };
     assert_eq!(
-        run(&mut rig, &user, guarded(delete("/a/data/0/", "/a/data/00"))),
+        run(
+            &mut harness,
+            &user,
+            guarded(delete("/a/data/0/", "/a/data/00"))
+        ),
         Err(Rejection::RequestTooLarge)
     );
-    run(&mut rig, &user, delete("/a/data/", "/a/data0")).unwrap();
-    run(&mut rig, &user, guarded(put("/a/data/small", ""))).unwrap();
+    run(&mut harness, &user, delete("/a/data/", "/a/data0")).unwrap();
+    run(&mut harness, &user, guarded(put("/a/data/small", ""))).unwrap();
 }
 
 #[test]
 fn a_work_queue_shares_the_budget_with_guards_whether_or_not_it_is_in_memory() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &READ_WRITE, "/a/");
-    run(&mut rig, &user, grant(1)).unwrap();
-    let token = rig.reader().revision().next();
+    run(&mut harness, &user, grant(1)).unwrap();
+    let token = harness.reader().revision().next();
     for (folder, keys) in [("locks/x", 120), ("m", 420)] {
         for number in 0..keys {
             run(
-                &mut rig,
+                &mut harness,
                 &user,
                 put(&format!("/a/{folder}/{number}"), &"v".repeat(180)),
             )
@@ -286,23 +271,23 @@ fn a_work_queue_shares_the_budget_with_guards_whether_or_not_it_is_in_memory() {
             command: Box::new(take.clone()),
         };
         assert_eq!(
-            run(&mut rig, &user, guarded),
+            run(&mut harness, &user, guarded),
             Err(Rejection::RequestTooLarge)
         );
-        run(&mut rig, &user, take.clone()).unwrap();
+        run(&mut harness, &user, take.clone()).unwrap();
     }
 }
 
 #[test]
 fn each_byte_of_a_work_queue_counts_towards_its_limit() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &READ_WRITE, "/a/");
-    run(&mut rig, &user, grant(1)).unwrap();
+    run(&mut harness, &user, grant(1)).unwrap();
     // Each message has less than a KiB, and costs nearly 3.
-    let write = |rig: &mut Rig, numbers: std::ops::Range<usize>, bytes: usize| {
+    let write = |harness: &mut Harness, numbers: std::ops::Range<usize>, bytes: usize| {
         numbers.for_each(|number| {
             _ = run(
-                rig,
+                harness,
                 &user,
                 put(&format!("/a/m/{number}"), &"v".repeat(bytes)),
             )
@@ -318,78 +303,78 @@ fn each_byte_of_a_work_queue_counts_towards_its_limit() {
         attempts_max,
         session: Session::Existing(LeaseId::new(1)),
     };
-    let take = |rig: &mut Rig| {
+    let take = |harness: &mut Harness| {
         run(
-            rig,
+            harness,
             &user,
             Command::Recipe(recipes::Command::Take(take.clone()).encode()),
         )
         .map(drop)
     };
-    write(&mut rig, 0..300, 1000);
-    assert_eq!(take(&mut rig), Err(Rejection::RequestTooLarge));
-    write(&mut rig, 0..20, 0);
-    assert_eq!(take(&mut rig), Err(Rejection::RequestTooLarge));
-    write(&mut rig, 20..200, 0);
-    assert_eq!(take(&mut rig), Ok(()));
-    write(&mut rig, 0..150, 1000);
+    write(&mut harness, 0..300, 1000);
+    assert_eq!(take(&mut harness), Err(Rejection::RequestTooLarge));
+    write(&mut harness, 0..20, 0);
+    assert_eq!(take(&mut harness), Err(Rejection::RequestTooLarge));
+    write(&mut harness, 20..200, 0);
+    assert_eq!(take(&mut harness), Ok(()));
+    write(&mut harness, 0..150, 1000);
     assert_eq!(
-        take(&mut rig),
+        take(&mut harness),
         Err(Rejection::RequestTooLarge),
         "the same for a queue in memory"
     );
-    write(&mut rig, 0..420, 0);
-    assert_eq!(take(&mut rig), Ok(()));
-    write(&mut rig, 420..430, 0);
+    write(&mut harness, 0..420, 0);
+    assert_eq!(take(&mut harness), Ok(()));
+    write(&mut harness, 420..430, 0);
     assert_eq!(
-        take(&mut rig),
+        take(&mut harness),
         Err(Rejection::RequestTooLarge),
         "an empty message costs 1.5"
     );
 }
 
 #[test]
-fn each_line_of_a_claim_has_the_cost_of_a_search() {
-    let mut rig = secured();
+fn each_wait_queue_of_a_claim_has_the_cost_of_a_search() {
+    let mut harness = secured();
     let user = subject("u", &READ_WRITE, "/a/");
-    let lines: Vec<String> = (0..64)
+    let wait_queues: Vec<String> = (0..64)
         .map(|number| format!("/a/locks/{number}/"))
         .collect();
-    for (line, name) in lines
+    for (wait_queue, name) in wait_queues
         .iter()
-        .flat_map(|line| ["x", "y"].map(|name| (line, name)))
+        .flat_map(|wait_queue| ["x", "y"].map(|name| (wait_queue, name)))
     {
-        run(&mut rig, &user, put(&format!("{line}{name}"), "")).unwrap();
+        run(&mut harness, &user, put(&format!("{wait_queue}{name}"), "")).unwrap();
     }
-    let claim = |lines: &[String]| {
-        let places = lines
+    let claim = |wait_queues: &[String]| {
+        let targets = wait_queues
             .iter()
-            .map(|line| recipes::Place::Mutex {
-                prefix: bytes(line),
+            .map(|wait_queue| recipes::ClaimTarget::Mutex {
+                prefix: bytes(wait_queue),
             })
             .collect();
         let one = lock("", Session::New(session("a", 1)), Enqueue::TryOnly);
         let claim = recipes::Claim {
-            places,
+            targets,
             record: Some(bytes("/a/sets/s/1")),
             ..one
         };
         Command::Recipe(recipes::Command::Claim(claim).encode())
     };
     assert_eq!(
-        run(&mut rig, &user, claim(&lines)),
+        run(&mut harness, &user, claim(&wait_queues)),
         Err(Rejection::RequestTooLarge)
     );
-    run(&mut rig, &user, claim(&lines[..32])).unwrap();
+    run(&mut harness, &user, claim(&wait_queues[..32])).unwrap();
 }
 
 #[test]
 fn a_transaction_rewrites_few_large_values() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &READ_WRITE, "/a/");
     let keys = ["/a/1", "/a/2", "/a/3"];
     for key in keys {
-        run(&mut rig, &user, put(key, &"v".repeat(30 * 1024))).unwrap();
+        run(&mut harness, &user, put(key, &"v".repeat(30 * 1024))).unwrap();
     }
     let rewrite = |keys: &[&str]| {
         let rewrite = |key: &&str| {
@@ -404,15 +389,15 @@ fn a_transaction_rewrites_few_large_values() {
         })
     };
     assert_eq!(
-        run(&mut rig, &user, rewrite(&keys)),
+        run(&mut harness, &user, rewrite(&keys)),
         Err(Rejection::RequestTooLarge)
     );
-    run(&mut rig, &user, rewrite(&keys[..2])).unwrap();
+    run(&mut harness, &user, rewrite(&keys[..2])).unwrap();
 }
 
 #[test]
-fn the_stored_answers_of_a_user_do_not_stop_the_trip_of_a_large_barrier() {
-    let mut rig = secured();
+fn the_stored_responses_of_a_user_do_not_stop_the_trip_of_a_large_barrier() {
+    let mut harness = secured();
     let user = subject("u", &READ_WRITE, "/a/");
     let arrive = |lease| {
         let session = Session::New(session("a", lease));
@@ -423,23 +408,28 @@ fn the_stored_answers_of_a_user_do_not_stop_the_trip_of_a_large_barrier() {
             generation: None,
         })
     };
-    run(&mut rig, &user, Command::Recipe(arrive(1).encode())).unwrap();
+    run(&mut harness, &user, Command::Recipe(arrive(1).encode())).unwrap();
     for number in 0..80 {
-        run(&mut rig, &user, put_leased(&format!("/a/own/{number}"), 1)).unwrap();
         run(
-            &mut rig,
+            &mut harness,
+            &user,
+            put_leased(&format!("/a/own/{number}"), 1),
+        )
+        .unwrap();
+        run(
+            &mut harness,
             &Identity::cluster(),
             put(&format!("/a/_requests/u/{number}"), ""),
         )
         .unwrap();
     }
-    once(&mut rig, &user, "/a/_requests/u/last", arrive(2));
-    assert!(!rig.reader().has_lease(LeaseId::new(1)));
+    once(&mut harness, &user, "/a/_requests/u/last", arrive(2));
+    assert!(!harness.reader().has_lease(LeaseId::new(1)));
 }
 
 #[test]
 fn a_session_with_a_claim_in_another_namespace_outlives_the_key_for_which_it_was_opened() {
-    let mut rig = secured();
+    let mut harness = secured();
     let owner = subject("owner", &READ_WRITE, "/");
     let arrive = |namespace, lease| {
         let session = Session::New(session(namespace, lease));
@@ -457,18 +447,17 @@ fn a_session_with_a_claim_in_another_namespace_outlives_the_key_for_which_it_was
         (3, "shared", "/a/queues/x/message", true),
         (4, "shared", "/shared/locks/x/4", false),
         (5, "shared", "/a/kv/note", false),
-        (6, "-", "/a/locks/x/6", true),
-        (7, "-", "/shared/locks/x/7", false),
+        (6, "shared", "/-/x/6", true),
     ] {
         for command in [
             arrive(namespace, lease),
             put_leased(other_key, lease),
             arrive(namespace, 99),
         ] {
-            run(&mut rig, &owner, command).unwrap();
+            run(&mut harness, &owner, command).unwrap();
         }
         assert_eq!(
-            rig.reader().has_lease(LeaseId::new(lease)),
+            harness.reader().has_lease(LeaseId::new(lease)),
             stays,
             "{other_key}"
         );
@@ -477,7 +466,7 @@ fn a_session_with_a_claim_in_another_namespace_outlives_the_key_for_which_it_was
 
 #[test]
 fn a_large_delete_shares_its_limit_with_the_lease_that_it_ends() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &READ_WRITE, "/a/");
     let session = Session::New(OpenSession {
         lease: LeaseId::new(1),
@@ -490,34 +479,39 @@ fn a_large_delete_shares_its_limit_with_the_lease_that_it_ends() {
         Enqueue::Enqueue { waiting_max: None },
     );
     run(
-        &mut rig,
+        &mut harness,
         &user,
         Command::Recipe(recipes::Command::Claim(claim).encode()),
     )
     .unwrap();
     for number in 0..80 {
-        run(&mut rig, &user, put_leased(&format!("/a/own/{number}"), 1)).unwrap();
-        run(&mut rig, &user, put(&format!("/a/locks/y{number}"), "")).unwrap();
+        run(
+            &mut harness,
+            &user,
+            put_leased(&format!("/a/own/{number}"), 1),
+        )
+        .unwrap();
+        run(&mut harness, &user, put(&format!("/a/locks/y{number}"), "")).unwrap();
     }
     assert_eq!(
-        run(&mut rig, &user, delete("/a/locks/", "/a/locks0")),
+        run(&mut harness, &user, delete("/a/locks/", "/a/locks0")),
         Err(Rejection::RequestTooLarge)
     );
-    run(&mut rig, &user, delete("/a/locks/x/", "/a/locks/x0")).unwrap();
-    assert_eq!(rig.reader().leases(), []);
+    run(&mut harness, &user, delete("/a/locks/x/", "/a/locks/x0")).unwrap();
+    assert_eq!(harness.reader().leases(), []);
 }
 
 #[test]
 fn no_user_rewrites_the_record_of_a_claim() {
-    let mut rig = secured();
+    let mut harness = secured();
     let owner = subject("owner", &READ_WRITE, "/a/");
-    run(&mut rig, &owner, grant(1)).unwrap();
-    run(&mut rig, &owner, put_leased("/a/locks/orders/1", 1)).unwrap();
+    run(&mut harness, &owner, grant(1)).unwrap();
+    run(&mut harness, &owner, put_leased("/a/locks/orders/1", 1)).unwrap();
     for folder in ["/a/_meta/rw-locks/pub/", "/a/_meta/lock-sets/pub/"] {
         let record = format!("{folder}1");
         let guest = subject("guest", &READ_WRITE, folder);
-        run(&mut rig, &Identity::cluster(), put_leased(&record, 1)).unwrap();
-        let term = rig.reader().revision();
+        run(&mut harness, &Identity::cluster(), put_leased(&record, 1)).unwrap();
+        let term = harness.reader().revision();
         let forged = r#"{"keys":["/a/locks/orders/1"]}"#;
         let proclaim = Proclaim {
             prefix: bytes(folder),
@@ -526,12 +520,16 @@ fn no_user_rewrites_the_record_of_a_claim() {
             about: None,
         };
         run(
-            &mut rig,
+            &mut harness,
             &guest,
             Command::Recipe(recipes::Command::Proclaim(proclaim).encode()),
         )
         .unwrap();
-        assert_eq!(rig.reader().revision(), term, "the record is no candidacy");
+        assert_eq!(
+            harness.reader().revision(),
+            term,
+            "the record is no candidacy"
+        );
         let rewrite = || {
             Command::Put(PutRequest {
                 ignore_lease: true,
@@ -540,7 +538,7 @@ fn no_user_rewrites_the_record_of_a_claim() {
         };
         for user in [&guest, &owner] {
             assert_eq!(
-                run(&mut rig, user, rewrite()),
+                run(&mut harness, user, rewrite()),
                 Err(Rejection::PermissionDenied)
             );
         }
@@ -549,12 +547,12 @@ fn no_user_rewrites_the_record_of_a_claim() {
 
 #[test]
 fn the_right_to_take_part_replaces_no_key_of_another_lease() {
-    let mut rig = secured();
+    let mut harness = secured();
     let owner = subject("owner", &READ_WRITE, "/a/");
     let guest = subject("guest", &[Right::Read, Right::TakePart], "/a/");
-    run(&mut rig, &owner, grant(1)).unwrap();
-    run(&mut rig, &owner, put_leased("/a/groups/taken/db", 1)).unwrap();
-    run(&mut rig, &guest, grant(0xdb)).unwrap();
+    run(&mut harness, &owner, grant(1)).unwrap();
+    run(&mut harness, &owner, put_leased("/a/groups/taken/db", 1)).unwrap();
+    run(&mut harness, &guest, grant(0xdb)).unwrap();
     let join = |prefix| {
         let session = Session::Existing(LeaseId::new(0xdb));
         let join = recipes::sync::Join {
@@ -565,17 +563,17 @@ fn the_right_to_take_part_replaces_no_key_of_another_lease() {
         Command::Recipe(recipes::Command::from(join).encode())
     };
     assert_eq!(
-        run(&mut rig, &guest, join("/a/groups/taken/")),
+        run(&mut harness, &guest, join("/a/groups/taken/")),
         Err(Rejection::PermissionDenied)
     );
-    run(&mut rig, &guest, join("/a/groups/free/")).unwrap();
+    run(&mut harness, &guest, join("/a/groups/free/")).unwrap();
 }
 
 /// Takes a lock with a session that is opened for this claim.
-fn lock_with_new_session(rig: &mut Rig, who: &Identity, prefix: &str, lease: i64) {
+fn lock_with_new_session(harness: &mut Harness, who: &Identity, prefix: &str, lease: i64) {
     let claim = lock(prefix, Session::New(session("a", lease)), Enqueue::TryOnly);
     run(
-        rig,
+        harness,
         who,
         Command::Recipe(recipes::Command::Claim(claim).encode()),
     )
@@ -584,13 +582,13 @@ fn lock_with_new_session(rig: &mut Rig, who: &Identity, prefix: &str, lease: i64
 
 #[test]
 fn the_leases_that_end_with_one_delete_share_the_limit_for_their_further_keys() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &READ_WRITE, "/a/");
     for lease in [1, 2] {
-        lock_with_new_session(&mut rig, &user, &format!("/a/locks/{lease}/"), lease);
+        lock_with_new_session(&mut harness, &user, &format!("/a/locks/{lease}/"), lease);
         for number in 0..30 {
             run(
-                &mut rig,
+                &mut harness,
                 &user,
                 put_leased(&format!("/a/own/{lease}/{number}"), lease),
             )
@@ -599,17 +597,17 @@ fn the_leases_that_end_with_one_delete_share_the_limit_for_their_further_keys() 
     }
     // Each session also has its record.
     assert_eq!(
-        run(&mut rig, &user, delete("/a/locks/", "/a/locks0")),
+        run(&mut harness, &user, delete("/a/locks/", "/a/locks0")),
         Err(Rejection::RequestTooLarge)
     );
-    run(&mut rig, &user, delete("/a/own/1/0", "/a/own/1/10")).unwrap();
-    run(&mut rig, &user, delete("/a/locks/", "/a/locks0")).unwrap();
-    assert_eq!(rig.reader().leases(), []);
+    run(&mut harness, &user, delete("/a/own/1/0", "/a/own/1/10")).unwrap();
+    run(&mut harness, &user, delete("/a/locks/", "/a/locks0")).unwrap();
+    assert_eq!(harness.reader().leases(), []);
 }
 
 #[test]
 fn other_clients_fill_only_a_part_of_a_lease() {
-    let mut rig = secured();
+    let mut harness = secured();
     let owner = subject("owner", &READ_WRITE, "/");
     let other = subject("other", &READ_WRITE, "/shared/");
     let tenth = "v".repeat(usize::try_from(DataSize::USER_KIB_MAX).unwrap() / 10 * 1024);
@@ -619,14 +617,14 @@ fn other_clients_fill_only_a_part_of_a_lease() {
             ..put_request(key, &tenth)
         })
     };
-    run(&mut rig, &owner, grant(1)).unwrap();
+    run(&mut harness, &owner, grant(1)).unwrap();
     let keys: Vec<String> = (0..11).map(|number| format!("/shared/{number}")).collect();
     for key in &keys {
-        run(&mut rig, &owner, put_leased(key, 1)).unwrap();
+        run(&mut harness, &owner, put_leased(key, 1)).unwrap();
     }
     let mut enlarged = |who, keys: &[String]| {
         keys.iter()
-            .filter(|key| run(&mut rig, who, enlarge(key)).is_ok())
+            .filter(|key| run(&mut harness, who, enlarge(key)).is_ok())
             .count()
     };
     assert_eq!(
@@ -634,11 +632,11 @@ fn other_clients_fill_only_a_part_of_a_lease() {
         (5, 5)
     );
 
-    run(&mut rig, &owner, grant(2)).unwrap();
-    run(&mut rig, &owner, put_leased("/shared/first", 2)).unwrap();
+    run(&mut harness, &owner, grant(2)).unwrap();
+    run(&mut harness, &owner, put_leased("/shared/first", 2)).unwrap();
     let is_attached = |number: &i64| {
         run(
-            &mut rig,
+            &mut harness,
             &other,
             put_leased(&format!("/shared/k/{number}"), 2),
         )
@@ -650,16 +648,16 @@ fn other_clients_fill_only_a_part_of_a_lease() {
             .last(),
         Some(DataSize::USER_LEASE_KEYS_MAX / 2 - 1)
     );
-    run(&mut rig, &owner, put_leased("/private/k", 2)).unwrap();
+    run(&mut harness, &owner, put_leased("/private/k", 2)).unwrap();
 }
 
 #[test]
 fn a_session_that_outlives_its_broken_claim_gets_the_notice() {
-    let mut rig = secured();
+    let mut harness = secured();
     let owner = subject("owner", &READ_WRITE, "/");
     for (lease, other_key, stays) in [(1, "/b/locks/x/1", true), (2, "/a/locks/y/2", false)] {
-        lock_with_new_session(&mut rig, &owner, "/a/locks/x/", lease);
-        run(&mut rig, &owner, put_leased(other_key, lease)).unwrap();
+        lock_with_new_session(&mut harness, &owner, "/a/locks/x/", lease);
+        run(&mut harness, &owner, put_leased(other_key, lease)).unwrap();
         let notice = Notice {
             key: bytes(&format!("/a/_notices/{lease}")),
             value: bytes("broken"),
@@ -671,12 +669,12 @@ fn a_session_that_outlives_its_broken_claim_gets_the_notice() {
             token: None,
             extent,
         });
-        run(&mut rig, &owner, Command::Recipe(give_up.encode())).unwrap();
+        run(&mut harness, &owner, Command::Recipe(give_up.encode())).unwrap();
         let lease = LeaseId::new(lease);
         assert_eq!(
             (
-                rig.reader().has_lease(lease),
-                rig.reader().is_attached(lease, &notice.key)
+                harness.reader().has_lease(lease),
+                harness.reader().is_attached(lease, &notice.key)
             ),
             (stays, stays)
         );
@@ -684,134 +682,34 @@ fn a_session_that_outlives_its_broken_claim_gets_the_notice() {
 }
 
 #[test]
-fn the_records_of_the_namespace_of_etcds_prefixes_give_no_right_to_a_session() {
-    let mut rig = secured();
-    let [owner, neighbour] = ["owner", "neighbour"].map(|name| writer_of(name, ["/-/", "/a/"]));
-    let stranger = writer_of("stranger", ["/-/", "/b/"]);
-    let admin = subject("admin", &READ_WRITE, "");
-    run(
-        &mut rig,
-        &owner,
-        Command::Recipe(recipes::Command::from(session("-", 1)).encode()),
-    )
-    .unwrap();
-    let change_ttl = Command::LeaseTtl {
-        id: LeaseId::new(1),
-        ttl: 2,
-    };
-    for attack in [
-        change_ttl,
+fn keys_below_a_dash_need_only_the_right_to_write_them() {
+    let mut harness = secured();
+    let writer = writer_of("writer", ["/-/"]);
+    let outsider = writer_of("stranger", ["/b/"]);
+    for write in [
         put("/-/_sessions/2", "{}"),
-        put_leased("/b/k", 1),
-        revoke(1),
+        put("/-/_requests/a/1", ""),
+        put("/-/_meta/semaphores/%2Fa", "1"),
         delete("/-/", "/-0"),
     ] {
         assert_eq!(
-            run(&mut rig, &stranger, attack),
+            run(&mut harness, &outsider, write.clone()),
             Err(Rejection::PermissionDenied)
         );
+        run(&mut harness, &writer, write).unwrap();
     }
-    run(&mut rig, &admin, put("/-/_sessions/2", "{}")).unwrap();
-    run(&mut rig, &owner, put_leased("/a/k", 1)).unwrap();
-    run(&mut rig, &neighbour, revoke(1)).unwrap();
-}
-
-#[test]
-fn the_record_of_a_claim_on_another_namespace_needs_the_rights_to_the_claim() {
-    let mut rig = secured();
-    let record = "/-/_meta/lock-sets/%2Fshared%2Fs/1";
-    let [owner, neighbour] = ["owner", "neighbour"].map(|name| subject(name, &READ_WRITE, "/"));
-    let stranger = writer_of("stranger", ["/-/", "/shared/"]);
-    let claim = recipes::Claim {
-        record: Some(bytes(record)),
-        ..lock("/a/x/", Session::New(session("-", 1)), Enqueue::TryOnly)
-    };
-    run(
-        &mut rig,
-        &owner,
-        Command::Recipe(recipes::Command::Claim(claim).encode()),
-    )
-    .unwrap();
-    for attack in [put(record, "{}"), delete("/-/_meta/", "/-/_meta0")] {
-        assert_eq!(
-            run(&mut rig, &stranger, attack),
-            Err(Rejection::PermissionDenied)
-        );
-    }
-    let give_up = GiveUp {
-        record: bytes(record),
-        token: None,
-        extent: GiveUpExtent::Whole,
-    };
-    run(
-        &mut rig,
-        &neighbour,
-        Command::Recipe(recipes::Command::from(give_up).encode()),
-    )
-    .unwrap();
-    assert_eq!(rig.reader().leases(), []);
-}
-
-#[test]
-fn a_writer_of_the_namespace_of_etcds_prefixes_removes_no_stored_answer() {
-    let mut rig = secured();
-    let record = "/-/_requests/victim/1";
-    let victim = subject("victim", &READ_WRITE, "/");
-    let stranger = subject("stranger", &READ_WRITE, "/-/");
-    once(
-        &mut rig,
-        &victim,
-        record,
-        recipes::Command::OpenSession(session("-", 1)),
+    run(&mut harness, &writer, grant(1)).unwrap();
+    run(&mut harness, &writer, put_leased("/-/k", 1)).unwrap();
+    assert_eq!(
+        run(&mut harness, &outsider, revoke(1)),
+        Err(Rejection::PermissionDenied)
     );
-    let delete_all = || delete("/-/_requests/", "/-/_requests0");
-    for attack in [
-        put(record, ""),
-        put("/-/_requests/victim/junk", ""),
-        delete_all(),
-    ] {
-        assert_eq!(
-            run(&mut rig, &stranger, attack),
-            Err(Rejection::PermissionDenied)
-        );
-    }
-    run(&mut rig, &subject("admin", &READ_WRITE, ""), delete_all()).unwrap();
-}
-
-#[test]
-fn metadata_and_notices_in_the_namespace_of_etcds_prefixes_need_the_rights_to_their_subject() {
-    let mut rig = secured();
-    let owner = writer_of("owner", ["/-/", "/a%/"]);
-    let stranger = writer_of("stranger", ["/-/", "/b/"]);
-    run(
-        &mut rig,
-        &owner,
-        Command::Recipe(recipes::Command::from(session("-", 1)).encode()),
-    )
-    .unwrap();
-    run(
-        &mut rig,
-        &Identity::cluster(),
-        put_leased("/-/_notices/1", 1),
-    )
-    .unwrap();
-    for write in [
-        put("/-/_meta/semaphores/%2Fa%25%2Fx", "1"),
-        put("/-/_meta/elections/%2Fa%25%2Fx/1", "text/html"),
-        delete("/-/_meta/", "/-/_meta0"),
-        delete("/-/_notices/", "/-/_notices0"),
-    ] {
-        assert_eq!(
-            run(&mut rig, &stranger, write.clone()),
-            Err(Rejection::PermissionDenied)
-        );
-        run(&mut rig, &owner, write).unwrap();
-    }
+    run(&mut harness, &writer_of("neighbour", ["/-/"]), revoke(1)).unwrap();
 }
 
 #[test]
 fn a_planted_record_blocks_its_id_instead_of_voiding_the_settings() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &READ_WRITE, "/a/");
     let open = Command::Recipe(
         recipes::Command::from(recipes::OpenChosenSession {
@@ -823,20 +721,20 @@ fn a_planted_record_blocks_its_id_instead_of_voiding_the_settings() {
         (put("/a/_sessions/1", "{}"), false),
         (delete("/a/_sessions/1", ""), true),
     ] {
-        run(&mut rig, &user, before).unwrap();
-        run(&mut rig, &user, open.clone()).unwrap();
-        assert_eq!(rig.reader().has_lease(LeaseId::new(1)), is_opened);
+        run(&mut harness, &user, before).unwrap();
+        run(&mut harness, &user, open.clone()).unwrap();
+        assert_eq!(harness.reader().has_lease(LeaseId::new(1)), is_opened);
     }
 }
 
 #[test]
 fn only_the_owner_and_root_change_the_settings_of_a_session() {
-    let mut rig = secured();
-    let root = Identity::of_user("root".to_owned(), rig.reader().auth().revision());
+    let mut harness = secured();
+    let root = Identity::of_user("root".to_owned(), harness.reader().auth().revision());
     let owner = subject("owner", &READ_WRITE, "/");
     let other = subject("other", &READ_WRITE, "");
     run(
-        &mut rig,
+        &mut harness,
         &owner,
         Command::Recipe(recipes::Command::from(session("a", 1)).encode()),
     )
@@ -847,36 +745,41 @@ fn only_the_owner_and_root_change_the_settings_of_a_session() {
     };
     for command in [change(2), change(3600), put_leased("/a/_sessions/1", 1)] {
         assert_eq!(
-            run(&mut rig, &other, command.clone()),
+            run(&mut harness, &other, command.clone()),
             Err(Rejection::PermissionDenied)
         );
-        run(&mut rig, &owner, command.clone()).unwrap();
-        run(&mut rig, &root, command).unwrap();
+        run(&mut harness, &owner, command.clone()).unwrap();
+        run(&mut harness, &root, command).unwrap();
     }
 }
 
 #[test]
 fn a_lease_counts_towards_the_limit_of_another_client_that_attaches_a_key() {
-    let mut rig = secured();
+    let mut harness = secured();
     let owner = writer_of("owner", ["/shared/", "/v/"]);
     let other = writer_of("other", ["/shared/", "/a/"]);
     for lease in 1..=200 {
-        run(&mut rig, &owner, grant(lease)).unwrap();
+        run(&mut harness, &owner, grant(lease)).unwrap();
         run(
-            &mut rig,
+            &mut harness,
             &owner,
             put_leased(&format!("/shared/{lease}"), lease),
         )
         .unwrap();
-        run(&mut rig, &other, put_leased(&format!("/a/{lease}"), lease)).unwrap();
+        run(
+            &mut harness,
+            &other,
+            put_leased(&format!("/a/{lease}"), lease),
+        )
+        .unwrap();
     }
-    rig.flush();
-    rig.restart();
-    run(&mut rig, &owner, grant(201)).unwrap();
-    run(&mut rig, &owner, put_leased("/shared/201", 201)).unwrap();
+    harness.flush();
+    harness.restart();
+    run(&mut harness, &owner, grant(201)).unwrap();
+    run(&mut harness, &owner, put_leased("/shared/201", 201)).unwrap();
     for command in [grant(202), put_leased("/a/201", 201)] {
         assert_eq!(
-            run(&mut rig, &other, command),
+            run(&mut harness, &other, command),
             Err(Rejection::TooManyLeases)
         );
     }
@@ -886,21 +789,26 @@ fn a_lease_counts_towards_the_limit_of_another_client_that_attaches_a_key() {
         revoke(1),
         grant(202),
     ] {
-        run(&mut rig, &other, command).unwrap();
+        run(&mut harness, &other, command).unwrap();
     }
 }
 
 #[test]
 fn a_recipe_of_another_client_is_refused_only_if_it_enlarges_a_full_lease() {
-    let mut rig = secured();
+    let mut harness = secured();
     let owner = subject("owner", &READ_WRITE, "/");
     let admin = subject("admin", &READ_WRITE, "/a/");
-    run(&mut rig, &owner, grant(1)).unwrap();
+    run(&mut harness, &owner, grant(1)).unwrap();
     for number in 0..300 {
-        run(&mut rig, &owner, put_leased(&format!("/a/kv/{number}"), 1)).unwrap();
+        run(
+            &mut harness,
+            &owner,
+            put_leased(&format!("/a/kv/{number}"), 1),
+        )
+        .unwrap();
     }
-    run(&mut rig, &owner, put_leased("/a/elections/x/1", 1)).unwrap();
-    let term = rig.reader().revision();
+    run(&mut harness, &owner, put_leased("/a/elections/x/1", 1)).unwrap();
+    let term = harness.reader().revision();
     let mut proclaim = |kib: usize| {
         let proclaim = Proclaim {
             prefix: bytes("/a/elections/x/"),
@@ -909,7 +817,7 @@ fn a_recipe_of_another_client_is_refused_only_if_it_enlarges_a_full_lease() {
             about: None,
         };
         run(
-            &mut rig,
+            &mut harness,
             &admin,
             Command::Recipe(recipes::Command::Proclaim(proclaim).encode()),
         )
@@ -923,13 +831,13 @@ fn a_recipe_of_another_client_is_refused_only_if_it_enlarges_a_full_lease() {
 
 #[test]
 fn a_lease_counts_towards_the_limit_of_another_client_that_repeats_its_ttl() {
-    let mut rig = secured();
+    let mut harness = secured();
     let owner = writer_of("owner", ["/shared/"]);
     let other = writer_of("other", ["/shared/"]);
     for lease in 1..=201 {
-        run(&mut rig, &owner, grant(lease)).unwrap();
+        run(&mut harness, &owner, grant(lease)).unwrap();
         run(
-            &mut rig,
+            &mut harness,
             &owner,
             put_leased(&format!("/shared/{lease}"), lease),
         )
@@ -937,12 +845,12 @@ fn a_lease_counts_towards_the_limit_of_another_client_that_repeats_its_ttl() {
         let id = LeaseId::new(lease);
         let repeat = Command::LeaseTtl {
             id,
-            ttl: rig.reader().lease_ttl(id).unwrap(),
+            ttl: harness.reader().lease_ttl(id).unwrap(),
         };
         assert_eq!(
-            run(&mut rig, &other, repeat).err(),
+            run(&mut harness, &other, repeat).err(),
             (lease == 201).then_some(Rejection::TooManyLeases)
         );
-        assert_eq!(rig.reader().needs_charge(id, &other), lease == 201);
+        assert_eq!(harness.reader().needs_charge(id, &other), lease == 201);
     }
 }

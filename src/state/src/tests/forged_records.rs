@@ -5,10 +5,10 @@ use std::cell::Cell;
 use model::{Command, Identity, LeaseId, Rejection, Right};
 use recipes::config::EndWait;
 use recipes::sync::{DropLatch, Take, Tick};
-use recipes::{Enqueue, GiveUp, GiveUpExtent, OpenSession, Place, PutExpiring, Session};
+use recipes::{ClaimTarget, Enqueue, GiveUp, GiveUpExtent, OpenSession, PutExpiring, Session};
 
 use super::grants::{secured, subject};
-use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased};
+use super::harness::{Harness, bytes, delete, grant, lock, put, put_leased};
 
 const SET: &str = "/pay/config/shop/prod/";
 
@@ -16,12 +16,15 @@ fn recipe(command: impl Into<recipes::Command>) -> Command {
     Command::Recipe(command.into().encode())
 }
 
-fn as_cluster(rig: &mut Rig, command: Command) -> Result<(), Rejection> {
-    rig.reply_to(Identity::cluster(), command).result.map(drop)
+fn as_cluster(harness: &mut Harness, command: Command) -> Result<(), Rejection> {
+    harness
+        .reply_to(Identity::cluster(), command)
+        .result
+        .map(drop)
 }
 
 /// Writes an item that expires with its own lease.
-fn put_item(rig: &mut Rig, name: &str, lease: i64) {
+fn put_item(harness: &mut Harness, name: &str, lease: i64) {
     let key = format!("{SET}items/{name}");
     let lease = OpenSession {
         lease: LeaseId::new(lease),
@@ -29,7 +32,7 @@ fn put_item(rig: &mut Rig, name: &str, lease: i64) {
         record: None,
     };
     as_cluster(
-        rig,
+        harness,
         recipe(PutExpiring {
             key: bytes(&key),
             value: bytes("1"),
@@ -41,9 +44,9 @@ fn put_item(rig: &mut Rig, name: &str, lease: i64) {
 }
 
 /// Forges a rollout whose timer deletes the items `a` and `b`, and ends its wait.
-fn roll_back(rig: &mut Rig) -> Result<(), Rejection> {
+fn roll_back(harness: &mut Harness) -> Result<(), Rejection> {
     let rollout = r#"{"version":2,"label":"live","base":1,"begins_at_ms":7,"state":"running","step":0,
-        "is_baking":false,"applied":0,"failed":1,"forgiven":0,"on_failure":"rollback",
+        "is_baking":false,"applied":0,"failed":1,"ignored_failures":0,"on_failure":"rollback",
         "steps":[{"percent":100,"min_acks":1,"bake_ms":0,"max_failures":0}]}"#;
     for (key, value) in [
         (format!("{SET}releases/0000000000000001"), r#"{"items":{}}"#),
@@ -57,11 +60,11 @@ fn roll_back(rig: &mut Rig) -> Result<(), Rejection> {
             r#"{"version":2,"step":0,"until_ms":7}"#,
         ),
     ] {
-        as_cluster(rig, put(&key, value)).unwrap();
+        as_cluster(harness, put(&key, value)).unwrap();
     }
-    let written = rig.reader().revision();
+    let written = harness.reader().revision();
     as_cluster(
-        rig,
+        harness,
         recipe(EndWait {
             set: bytes(SET),
             written,
@@ -71,40 +74,39 @@ fn roll_back(rig: &mut Rig) -> Result<(), Rejection> {
 
 #[test]
 fn a_timer_ends_no_lease_with_keys_of_others() {
-    let mut rig = secured();
-    put_item(&mut rig, "a", 1);
-    put_item(&mut rig, "b", 2);
-    as_cluster(&mut rig, put_leased("/other/key", 1)).unwrap();
-    assert_eq!(roll_back(&mut rig), Ok(()));
-    assert_eq!(rig.keys_of(LeaseId::new(1)), ["/other/key"]);
+    let mut harness = secured();
+    put_item(&mut harness, "a", 1);
+    put_item(&mut harness, "b", 2);
+    as_cluster(&mut harness, put_leased("/other/key", 1)).unwrap();
+    assert_eq!(roll_back(&mut harness), Ok(()));
+    assert_eq!(harness.keys_of(LeaseId::new(1)), ["/other/key"]);
     assert_eq!(
-        as_cluster(&mut rig, put_leased("/pay/key", 2)),
+        as_cluster(&mut harness, put_leased("/pay/key", 2)),
         Err(Rejection::LeaseNotFound)
     );
 }
 
 #[test]
 fn a_timer_ends_no_more_keys_than_a_user_while_authentication_is_enabled() {
-    for (mut rig, expected) in [
+    for (mut harness, expected) in [
         (secured(), Err(Rejection::RequestTooLarge)),
-        (Rig::in_memory(), Ok(())),
+        (Harness::in_memory(), Ok(())),
     ] {
-        put_item(&mut rig, "a", 1);
-        put_item(&mut rig, "b", 2);
+        put_item(&mut harness, "a", 1);
+        put_item(&mut harness, "b", 2);
         for number in 0..100 {
-            as_cluster(&mut rig, put_leased(&format!("{SET}more/{number}"), 1)).unwrap();
+            as_cluster(&mut harness, put_leased(&format!("{SET}more/{number}"), 1)).unwrap();
         }
-        assert_eq!(roll_back(&mut rig), expected);
+        assert_eq!(roll_back(&mut harness), expected);
     }
 }
 
 #[test]
 fn a_timer_creates_no_very_long_key() {
-    let mut rig = secured();
+    let mut harness = secured();
     let long = "q".repeat(4096);
     for (key, queue, expected) in [
         ("/pay/schedules/s", "q", Ok(())),
-        ("/-/schedules/s", "q", Ok(())),
         (
             "/pay/schedules/s",
             long.as_str(),
@@ -114,16 +116,16 @@ fn a_timer_creates_no_very_long_key() {
         let schedule = format!(
             r#"{{"cron":"","time_zone":"","queue":"{queue}","paused":false,"next_at_ms":7,"skipped":0}}"#
         );
-        as_cluster(&mut rig, put(key, &schedule)).unwrap();
+        as_cluster(&mut harness, put(key, &schedule)).unwrap();
         let timer = format!(r#"{{"until_ms":7,"queue":"{queue}"}}"#);
-        as_cluster(&mut rig, put(&format!("/_timers{key}"), &timer)).unwrap();
+        as_cluster(&mut harness, put(&format!("/_timers{key}"), &timer)).unwrap();
         let tick = Tick {
             key: bytes(key),
             due_ms: 7,
             next_ms: Some(8),
             value: bytes("now"),
         };
-        assert_eq!(as_cluster(&mut rig, recipe(tick)), expected);
+        assert_eq!(as_cluster(&mut harness, recipe(tick)), expected);
     }
 }
 
@@ -137,62 +139,66 @@ fn drop_latch() -> Command {
 
 #[test]
 fn the_deletes_of_a_recipe_count_as_reads_unless_its_user_is_root() {
-    let mut rig = secured();
+    let mut harness = secured();
     for number in 0..100 {
         as_cluster(
-            &mut rig,
+            &mut harness,
             put(&format!("/pay/parties/l/{number}"), &"v".repeat(1536)),
         )
         .unwrap();
     }
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     assert_eq!(
-        rig.reply_to(user, drop_latch()).result,
+        harness.reply_to(user, drop_latch()).result,
         Err(Rejection::RequestTooLarge)
     );
-    assert_eq!(as_cluster(&mut rig, drop_latch()), Ok(()));
+    assert_eq!(as_cluster(&mut harness, drop_latch()), Ok(()));
 }
 
 #[test]
 fn a_recipe_that_deletes_a_range_is_long_work() {
     thread_local!(static RUNS: Cell<usize> = const { Cell::new(0) });
-    let mut rig = Rig::in_memory();
-    rig.machine().run_long_work_by(|work| {
+    let mut harness = Harness::in_memory();
+    harness.machine().run_long_work_by(|work| {
         RUNS.set(RUNS.get() + 1);
         work();
     });
-    put_item(&mut rig, "a", 1);
+    put_item(&mut harness, "a", 1);
     assert_eq!(RUNS.get(), 0);
-    rig.ok(drop_latch());
+    harness.ok(drop_latch());
     assert_eq!(RUNS.get(), 1);
 }
 
 #[test]
-fn the_lines_of_a_recipe_share_one_budget_unless_its_user_is_root() {
-    let mut rig = secured();
+fn the_wait_queues_of_a_recipe_share_one_budget_unless_its_user_is_root() {
+    let mut harness = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
-    let lines = ["/pay/locks/a/", "/pay/locks/b/"];
-    for (line, number) in lines
+    let wait_queues = ["/pay/locks/a/", "/pay/locks/b/"];
+    for (wait_queue, number) in wait_queues
         .iter()
-        .flat_map(|line| (0..150).map(move |number| (line, number)))
+        .flat_map(|wait_queue| (0..150).map(move |number| (wait_queue, number)))
     {
-        as_cluster(&mut rig, put(&format!("{line}other/{number}"), "")).unwrap();
+        as_cluster(
+            &mut harness,
+            put(&format!("{wait_queue}other/{number}"), ""),
+        )
+        .unwrap();
     }
-    let claim = |lease, lines: &[&str]| {
+    let claim = |lease, wait_queues: &[&str]| {
         let session = Session::New(OpenSession {
             lease: LeaseId::new(lease),
             ttl: 60,
             record: None,
         });
-        let places = lines
+        let targets = wait_queues
             .iter()
-            .map(|line| Place::Mutex {
-                prefix: bytes(line),
+            .map(|wait_queue| ClaimTarget::Mutex {
+                prefix: bytes(wait_queue),
             })
             .collect();
         let record = Some(bytes(&format!("/pay/sets/s/{lease}")));
         recipe(recipes::Claim {
-            places,
+            targets,
             record,
             ..lock("", session, Enqueue::Enqueue { waiting_max: None })
         })
@@ -200,17 +206,24 @@ fn the_lines_of_a_recipe_share_one_budget_unless_its_user_is_root() {
     // The second time, both lines are in memory.
     for lease in [1, 2] {
         assert_eq!(
-            rig.reply_to(user.clone(), claim(lease, &lines)).result,
+            harness
+                .reply_to(user.clone(), claim(lease, &wait_queues))
+                .result,
             Err(Rejection::RequestTooLarge)
         );
-        assert_eq!(as_cluster(&mut rig, claim(lease, &lines)), Ok(()));
+        assert_eq!(as_cluster(&mut harness, claim(lease, &wait_queues)), Ok(()));
     }
-    assert!(rig.reply_to(user, claim(3, &lines[..1])).result.is_ok());
+    assert!(
+        harness
+            .reply_to(user, claim(3, &wait_queues[..1]))
+            .result
+            .is_ok()
+    );
 }
 
 #[test]
 fn each_512_bytes_of_a_contender_count_as_another_one() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     // The line is built with the long values, and then follows their changes.
     for (lease, bytes, is_allowed) in [
@@ -221,7 +234,7 @@ fn each_512_bytes_of_a_contender_count_as_another_one() {
     ] {
         for number in 0..150 {
             as_cluster(
-                &mut rig,
+                &mut harness,
                 put(&format!("/pay/locks/a/other/{number}"), &"v".repeat(bytes)),
             )
             .unwrap();
@@ -237,7 +250,7 @@ fn each_512_bytes_of_a_contender_count_as_another_one() {
             Enqueue::Enqueue { waiting_max: None },
         );
         assert_eq!(
-            rig.reply_to(user.clone(), recipe(claim)).result.is_ok(),
+            harness.reply_to(user.clone(), recipe(claim)).result.is_ok(),
             is_allowed,
             "{bytes} bytes"
         );
@@ -245,36 +258,45 @@ fn each_512_bytes_of_a_contender_count_as_another_one() {
 }
 
 #[test]
-fn the_lines_of_a_release_share_a_larger_budget() {
-    let mut rig = secured();
+fn the_wait_queues_of_a_release_share_a_larger_budget() {
+    let mut harness = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
-    let lines = ["/pay/locks/a/", "/pay/locks/b/"];
-    as_cluster(&mut rig, grant(1)).unwrap();
-    for line in lines {
+    let wait_queues = ["/pay/locks/a/", "/pay/locks/b/"];
+    as_cluster(&mut harness, grant(1)).unwrap();
+    for wait_queue in wait_queues {
         for number in 0..275 {
-            as_cluster(&mut rig, put(&format!("{line}other/{number}"), "")).unwrap();
+            as_cluster(
+                &mut harness,
+                put(&format!("{wait_queue}other/{number}"), ""),
+            )
+            .unwrap();
         }
-        as_cluster(&mut rig, put_leased(&format!("{line}1"), 1)).unwrap();
+        as_cluster(&mut harness, put_leased(&format!("{wait_queue}1"), 1)).unwrap();
     }
-    let give_up = |lines: &[&str]| {
-        let places = lines
+    let give_up = |wait_queues: &[&str]| {
+        let targets = wait_queues
             .iter()
-            .map(|line| Place::Mutex {
-                prefix: bytes(line),
+            .map(|wait_queue| ClaimTarget::Mutex {
+                prefix: bytes(wait_queue),
             })
             .collect();
         recipe(GiveUp {
             record: bytes("/pay/locks/a/1"),
             token: None,
-            extent: GiveUpExtent::IfWaiting(places),
+            extent: GiveUpExtent::IfWaiting(targets),
         })
     };
     assert_eq!(
-        rig.reply_to(user.clone(), give_up(&lines)).result,
+        harness.reply_to(user.clone(), give_up(&wait_queues)).result,
         Err(Rejection::RequestTooLarge)
     );
-    assert!(rig.reply_to(user, give_up(&lines[..1])).result.is_ok());
-    assert_eq!(rig.keys_of(LeaseId::new(1)), ["/pay/locks/b/1"]);
+    assert!(
+        harness
+            .reply_to(user, give_up(&wait_queues[..1]))
+            .result
+            .is_ok()
+    );
+    assert_eq!(harness.keys_of(LeaseId::new(1)), ["/pay/locks/b/1"]);
 }
 
 #[test]
@@ -293,23 +315,23 @@ fn a_queue_with_too_many_holds_is_refused_whether_or_not_it_is_in_memory() {
         })
     };
     for is_in_memory in [true, false] {
-        let mut rig = Rig::in_memory();
-        rig.ok(grant(1));
+        let mut harness = Harness::in_memory();
+        harness.ok(grant(1));
         // The limit of tests is 640 times 512 bytes, and a small key counts as 768 bytes.
-        rig.apply(
+        harness.apply(
             (0..213).flat_map(|number| {
                 ["m", "h"].map(|folder| put(&format!("{folder}/{number}"), "1"))
             }),
         );
-        rig.ok(take());
-        rig.put("h/one more", &"1".repeat(900));
+        harness.ok(take());
+        harness.put("h/one more", &"1".repeat(900));
         if !is_in_memory {
-            rig.flush();
-            rig.restart();
+            harness.flush();
+            harness.restart();
         }
-        assert_eq!(rig.refused(take()), Rejection::RequestTooLarge);
-        rig.ok(delete("h/7", ""));
-        rig.ok(take());
-        assert_eq!(rig.keys_of(LeaseId::new(1)), ["h/7"]);
+        assert_eq!(harness.refused(take()), Rejection::RequestTooLarge);
+        harness.ok(delete("h/7", ""));
+        harness.ok(take());
+        assert_eq!(harness.keys_of(LeaseId::new(1)), ["h/7"]);
     }
 }

@@ -9,16 +9,16 @@ use model::{
     RangeRequest, Rejection, Revision, Right, RightSet, TxnRequest,
 };
 use recipes::config::{EditDraft, Write};
-use recipes::sync::{Arrive, Increment, Nominate};
+use recipes::sync::{Arrive, Increment};
 use recipes::{
     Amend, Amendment, Campaign, Enqueue, GiveUp, GiveUpExtent, Notice, Notify, OpenSession,
     Proclaim, Release, Session, SessionRecord, contender_key,
 };
 
 use super::auth::{add_role, add_user, allow, grant_role};
-use super::rig::{
-    Rig, bytes, delete, delete_request, grant, lock, put, put_leased, put_request, read, revoke,
-    span, txn,
+use super::harness::{
+    Harness, bytes, delete, delete_request, grant, lock, put, put_leased, put_request, read,
+    revoke, span, txn,
 };
 use crate::Outcome;
 
@@ -51,16 +51,16 @@ pub(super) fn writer_of(
     )
 }
 
-pub(super) fn secured() -> Rig {
-    let mut rig = Rig::in_memory();
+pub(super) fn secured() -> Harness {
+    let mut harness = Harness::in_memory();
     for command in [
         add_user("root"),
         grant_role("root", "root"),
         model::AuthCommand::Enable,
     ] {
-        rig.ok(Command::Auth(command));
+        harness.ok(Command::Auth(command));
     }
-    rig
+    harness
 }
 
 fn recipe(command: &recipes::Command) -> Command {
@@ -90,14 +90,14 @@ fn release(session: i64) -> Command {
     recipe(&recipes::Command::Release(Release { key, token: None }))
 }
 
-fn ok(rig: &mut Rig, who: &Identity, command: Command) -> Outcome {
-    rig.reply_to(who.clone(), command).result.unwrap()
+fn ok(harness: &mut Harness, who: &Identity, command: Command) -> Outcome {
+    harness.reply_to(who.clone(), command).result.unwrap()
 }
 
 #[track_caller]
-fn denied(rig: &mut Rig, who: &Identity, command: Command) {
-    let revision = rig.reader().revision();
-    let result = rig.reply_to(who.clone(), command.clone()).result;
+fn denied(harness: &mut Harness, who: &Identity, command: Command) {
+    let revision = harness.reader().revision();
+    let result = harness.reply_to(who.clone(), command.clone()).result;
     assert_eq!(
         result,
         Err(Rejection::PermissionDenied),
@@ -105,7 +105,7 @@ fn denied(rig: &mut Rig, who: &Identity, command: Command) {
         who.user
     );
     assert_eq!(
-        rig.reader().revision(),
+        harness.reader().revision(),
         revision,
         "what is refused changes nothing"
     );
@@ -114,11 +114,11 @@ fn denied(rig: &mut Rig, who: &Identity, command: Command) {
 /// The purpose of the right to take part: its owner can join a line without being able to clear it.
 #[test]
 fn the_right_to_take_a_lock_is_no_right_to_take_it_from_others() {
-    let mut rig = secured();
+    let mut harness = secured();
     let a = member("a");
     let b = member("b");
-    ok(&mut rig, &a, acquire(new_session(1)));
-    ok(&mut rig, &b, acquire(new_session(2)));
+    ok(&mut harness, &a, acquire(new_session(1)));
+    ok(&mut harness, &b, acquire(new_session(2)));
     let key = contender_key(&bytes(LOCK), LeaseId::new(1));
     let notice = Notice {
         key: bytes("/pay/_notices/1"),
@@ -141,37 +141,41 @@ fn the_right_to_take_a_lock_is_no_right_to_take_it_from_others() {
         put_leased("/pay/x", 2),
         acquire(Session::Existing(LeaseId::new(1))),
     ] {
-        denied(&mut rig, &b, command);
+        denied(&mut harness, &b, command);
     }
-    let tell = Notify {
+    let notify = Notify {
         record: key,
         token: None,
         notice,
     };
-    ok(&mut rig, &b, recipe(&recipes::Command::Notify(tell)));
-    ok(&mut rig, &a, acquire(Session::Existing(LeaseId::new(1))));
-    ok(&mut rig, &a, release(1));
+    ok(&mut harness, &b, recipe(&recipes::Command::Notify(notify)));
+    ok(
+        &mut harness,
+        &a,
+        acquire(Session::Existing(LeaseId::new(1))),
+    );
+    ok(&mut harness, &a, release(1));
     let admin = subject("admin", &[Right::Read, Right::Write], "/pay/");
-    ok(&mut rig, &admin, revoke(2));
-    assert_eq!(rig.reader().leases(), []);
+    ok(&mut harness, &admin, revoke(2));
+    assert_eq!(harness.reader().leases(), []);
 }
 
 #[test]
 fn a_session_without_keys_is_its_owners_alone() {
-    let mut rig = secured();
+    let mut harness = secured();
     let a = member("a");
     let b = subject("b", &[Right::Read, Right::Write], "/pay/");
-    ok(&mut rig, &a, grant(1));
-    denied(&mut rig, &b, revoke(1));
-    denied(&mut rig, &b, put_leased("/pay/x", 1));
-    ok(&mut rig, &Identity::cluster(), grant(2));
-    ok(&mut rig, &b, put_leased("/pay/x", 2));
-    ok(&mut rig, &a, revoke(1));
+    ok(&mut harness, &a, grant(1));
+    denied(&mut harness, &b, revoke(1));
+    denied(&mut harness, &b, put_leased("/pay/x", 1));
+    ok(&mut harness, &Identity::cluster(), grant(2));
+    ok(&mut harness, &b, put_leased("/pay/x", 2));
+    ok(&mut harness, &a, revoke(1));
 }
 
 #[test]
 fn only_the_leader_proclaims() {
-    let mut rig = secured();
+    let mut harness = secured();
     let prefix = bytes("/pay/elections/shard/");
     let a = member("a");
     let b = member("b");
@@ -181,22 +185,26 @@ fn only_the_leader_proclaims() {
         value: bytes("a"),
         about: None,
     };
-    ok(&mut rig, &a, recipe(&recipes::Command::Campaign(campaign)));
-    let term: Revision = rig.reader().revision();
+    ok(
+        &mut harness,
+        &a,
+        recipe(&recipes::Command::Campaign(campaign)),
+    );
+    let term: Revision = harness.reader().revision();
     let proclaim = recipe(&recipes::Command::Proclaim(Proclaim {
         prefix,
         term,
         value: bytes("b"),
         about: None,
     }));
-    denied(&mut rig, &b, proclaim.clone());
-    ok(&mut rig, &a, proclaim);
+    denied(&mut harness, &b, proclaim.clone());
+    ok(&mut harness, &a, proclaim);
 }
 
 /// A recipe may write the keys of other parties, if it acts for the subject's own session.
 #[test]
 fn the_last_to_arrive_lets_all_others_go() {
-    let mut rig = secured();
+    let mut harness = secured();
     let arrive = |session| {
         let arrive = Arrive {
             prefix: bytes("/pay/cyclic-barriers/b/"),
@@ -206,9 +214,9 @@ fn the_last_to_arrive_lets_all_others_go() {
         };
         recipe(&recipes::Command::Arrive(arrive))
     };
-    ok(&mut rig, &member("a"), arrive(new_session(1)));
-    ok(&mut rig, &member("b"), arrive(new_session(2)));
-    let parties = rig.reader().range(&super::rig::read(
+    ok(&mut harness, &member("a"), arrive(new_session(1)));
+    ok(&mut harness, &member("b"), arrive(new_session(2)));
+    let parties = harness.reader().range(&super::harness::read(
         "/pay/cyclic-barriers/b/parties/",
         "/pay/cyclic-barriers/b/parties0",
     ));
@@ -217,7 +225,7 @@ fn the_last_to_arrive_lets_all_others_go() {
 
 #[test]
 fn each_recipe_has_its_right() {
-    let mut rig = secured();
+    let mut harness = secured();
     let write = Write {
         key: bytes("items/a"),
         value: Some(bytes("1")),
@@ -237,48 +245,48 @@ fn each_recipe_has_its_right() {
     };
     let increment = recipe(&recipes::Command::Increment(increment));
     let editor = subject("editor", &[Right::Read, Right::Edit], "/pay/");
-    denied(&mut rig, &member("a"), edit.clone());
-    denied(&mut rig, &editor, increment.clone());
-    ok(&mut rig, &editor, edit.clone());
-    ok(&mut rig, &member("a"), increment.clone());
+    denied(&mut harness, &member("a"), edit.clone());
+    denied(&mut harness, &editor, increment.clone());
+    ok(&mut harness, &editor, edit.clone());
+    ok(&mut harness, &member("a"), increment.clone());
     let elsewhere = subject("admin", &[Right::Read, Right::Write], "/shop/");
-    denied(&mut rig, &elsewhere, edit);
-    denied(&mut rig, &elsewhere, increment);
+    denied(&mut harness, &elsewhere, edit);
+    denied(&mut harness, &elsewhere, increment);
 }
 
 #[test]
 fn administration_needs_everything() {
-    let mut rig = secured();
+    let mut harness = secured();
     let admin = subject("admin", &[Right::Read, Right::Write], "/");
-    denied(&mut rig, &admin, super::rig::compact(2));
+    denied(&mut harness, &admin, super::harness::compact(2));
     let everything = Identity::of_subject(
         "root of another kind".to_owned(),
         Arc::new(Grant::everything()),
     );
-    ok(&mut rig, &everything, put("anything", "1"));
-    ok(&mut rig, &everything, super::rig::compact(2));
-    ok(&mut rig, &everything, Command::Auth(add_user("x")));
+    ok(&mut harness, &everything, put("anything", "1"));
+    ok(&mut harness, &everything, super::harness::compact(2));
+    ok(&mut harness, &everything, Command::Auth(add_user("x")));
 }
 
 /// The owner of a session is part of the state: it is flushed, sent and compared.
 #[test]
 fn whose_a_session_is_is_kept() {
-    for mut rig in Rig::both() {
+    for mut harness in Harness::both() {
         let who = member("a");
-        ok(&mut rig, &who, acquire(new_session(1)));
-        let owner = |rig: &Rig| rig.reader().lease(LeaseId::new(1)).unwrap().owner;
-        assert_eq!(owner(&rig), who.lease_owner());
-        let nobodys = rig.reader().hash().unwrap();
-        rig.flush();
-        rig.restart();
+        ok(&mut harness, &who, acquire(new_session(1)));
+        let owner = |harness: &Harness| harness.reader().lease(LeaseId::new(1)).unwrap().owner;
+        assert_eq!(owner(&harness), who.lease_owner());
+        let nobodys = harness.reader().hash().unwrap();
+        harness.flush();
+        harness.restart();
         assert_eq!(
-            (owner(&rig), rig.reader().hash().unwrap()),
+            (owner(&harness), harness.reader().hash().unwrap()),
             (who.lease_owner().into_owned(), nobodys)
         );
-        let mut other = Rig::in_memory();
-        other.take_over(&rig);
+        let mut other = Harness::in_memory();
+        other.take_over(&harness);
         assert_eq!(owner(&other), who.lease_owner());
-        let mut unowned = Rig::in_memory();
+        let mut unowned = Harness::in_memory();
         ok(&mut unowned, &Identity::default(), acquire(new_session(1)));
         assert_ne!(
             unowned.reader().hash().unwrap(),
@@ -290,11 +298,11 @@ fn whose_a_session_is_is_kept() {
 
 /// A subject with all rights in its namespace can write the stored answers there.
 #[test]
-fn a_forged_answer_gives_no_access_to_the_session_of_another_tenant() {
-    let mut rig = secured();
+fn a_forged_response_gives_no_access_to_the_session_of_another_tenant() {
+    let mut harness = secured();
     let victim = subject("v", &[Right::Write], "/other/");
     let forger = subject("f", &[Right::Read, Right::Write], "/pay/");
-    ok(&mut rig, &victim, grant(7));
+    ok(&mut harness, &victim, grant(7));
     let claim = |session| {
         let claim = recipes::Command::Claim(lock(LOCK, new_session(session), Enqueue::TryOnly));
         let record = bytes("/pay/_requests/f/1");
@@ -308,47 +316,47 @@ fn a_forged_answer_gives_no_access_to_the_session_of_another_tenant() {
         };
         recipe(&recipes::Command::Idempotent(once))
     };
-    ok(&mut rig, &forger, claim(0x55));
-    ok(&mut rig, &forger, release(0x55));
-    let answer = rig
+    ok(&mut harness, &forger, claim(0x55));
+    ok(&mut harness, &forger, release(0x55));
+    let response = harness
         .reader()
         .get_at(b"/pay/_requests/f/1", Revision::ZERO)
         .unwrap()
         .unwrap();
-    let forged: Vec<u8> = answer
+    let forged: Vec<u8> = response
         .value
         .iter()
         .map(|byte| if *byte == 0x55 { 7 } else { *byte })
         .collect();
-    assert_ne!(forged, answer.value);
+    assert_ne!(forged, response.value);
     let forged = PutRequest {
-        key: answer.key,
+        key: response.key,
         value: forged.into(),
         ignore_lease: true,
         ..PutRequest::default()
     };
-    ok(&mut rig, &Identity::cluster(), Command::Put(forged));
-    ok(&mut rig, &forger, claim(0x56));
-    assert!(rig.keys_of(LeaseId::new(7)).is_empty());
+    ok(&mut harness, &Identity::cluster(), Command::Put(forged));
+    ok(&mut harness, &forger, claim(0x56));
+    assert!(harness.keys_of(LeaseId::new(7)).is_empty());
 }
 
 /// Members give up claims with all rights, when a client hangs up or loses its rights.
 #[test]
 fn a_forged_claim_reaches_no_key_of_its_session_in_another_namespace() {
-    let mut rig = secured();
+    let mut harness = secured();
     let victim = subject("v", &[Right::Read, Right::Write], "/");
     let forger = subject("f", &[Right::Write], "/pay/");
-    ok(&mut rig, &victim, grant(7));
+    ok(&mut harness, &victim, grant(7));
     ok(
-        &mut rig,
+        &mut harness,
         &victim,
         acquire(Session::Existing(LeaseId::new(7))),
     );
-    ok(&mut rig, &victim, put_leased("/private/locks/job/7", 7));
+    ok(&mut harness, &victim, put_leased("/private/locks/job/7", 7));
     let record = contender_key(&bytes(LOCK), LeaseId::new(7));
     let value = bytes(r#"{"keys":["/private/locks/job/7"]}"#);
     ok(
-        &mut rig,
+        &mut harness,
         &forger,
         Command::Put(PutRequest {
             key: record.clone(),
@@ -363,25 +371,25 @@ fn a_forged_claim_reaches_no_key_of_its_session_in_another_namespace() {
         extent: GiveUpExtent::Whole,
     };
     ok(
-        &mut rig,
+        &mut harness,
         &Identity::cluster(),
         recipe(&recipes::Command::GiveUp(give_up)),
     );
-    assert_eq!(rig.keys_of(LeaseId::new(7)), ["/private/locks/job/7"]);
+    assert_eq!(harness.keys_of(LeaseId::new(7)), ["/private/locks/job/7"]);
 }
 
 /// Members check these limits before they propose a write, but only by an estimate and by the
 /// applied state.
 #[test]
 fn the_state_machine_limits_the_writes_of_users_other_than_root() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     let root = Identity::cluster();
     let keys = ["/pay/1", "/pay/2", "/pay/3", "/pay/4"];
     for key in keys {
-        ok(&mut rig, &user, put(key, &"v".repeat(260 * 1024)));
+        ok(&mut harness, &user, put(key, &"v".repeat(260 * 1024)));
     }
-    ok(&mut rig, &user, grant(1));
+    ok(&mut harness, &user, grant(1));
     let attach = |key: &str| {
         Command::Put(PutRequest {
             ignore_value: true,
@@ -389,12 +397,12 @@ fn the_state_machine_limits_the_writes_of_users_other_than_root() {
             ..put_request(key, "")
         })
     };
-    ok(&mut rig, &user, attach(keys[0]));
+    ok(&mut harness, &user, attach(keys[0]));
     assert_eq!(
-        rig.reply_to(user.clone(), attach(keys[1])).result,
+        harness.reply_to(user.clone(), attach(keys[1])).result,
         Err(Rejection::RequestTooLarge)
     );
-    ok(&mut rig, &root, attach(keys[1]));
+    ok(&mut harness, &root, attach(keys[1]));
     let names = Op::Range(RangeRequest {
         keys_only: true,
         limit: 3,
@@ -420,108 +428,106 @@ fn the_state_machine_limits_the_writes_of_users_other_than_root() {
         compared,
     ] {
         assert_eq!(
-            rig.reply_to(user.clone(), Command::Txn(request.clone()))
+            harness
+                .reply_to(user.clone(), Command::Txn(request.clone()))
                 .result,
             Err(Rejection::RequestTooLarge)
         );
-        ok(&mut rig, &root, Command::Txn(request));
+        ok(&mut harness, &root, Command::Txn(request));
     }
 }
 
 #[test]
 fn the_state_machine_limits_one_wide_delete_of_a_user() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     for key in ["/pay/1", "/pay/2", "/pay/3", "/pay/4"] {
-        ok(&mut rig, &user, put(key, &"v".repeat(80 * 1024)));
+        ok(&mut harness, &user, put(key, &"v".repeat(80 * 1024)));
     }
     let in_txn = Command::Txn(txn(vec![Op::Delete(delete_request("/pay/", "/pay0"))]));
     for all in [delete("/pay/", "/pay0"), in_txn] {
         assert_eq!(
-            rig.reply_to(user.clone(), all).result,
+            harness.reply_to(user.clone(), all).result,
             Err(Rejection::RequestTooLarge)
         );
     }
-    ok(&mut rig, &user, delete("/pay/", "/pay/4"));
+    ok(&mut harness, &user, delete("/pay/", "/pay/4"));
 }
 
 #[test]
 fn a_session_needs_a_token_for_its_place_and_no_user_of_the_same_name_owns_it() {
-    let mut rig = secured();
+    let mut harness = secured();
     let owner = member("a");
     let elsewhere = subject("a", &[Right::Read, Right::Write], "/other/");
-    rig.reply_to(Identity::cluster(), Command::Auth(add_user(&owner.user)))
+    harness
+        .reply_to(Identity::cluster(), Command::Auth(add_user(&owner.user)))
         .result
         .unwrap();
-    let namesake = Identity::of_user(owner.user.clone(), rig.reader().auth().revision());
-    ok(&mut rig, &owner, acquire(new_session(1)));
-    ok(&mut rig, &owner, grant(2));
-    denied(&mut rig, &elsewhere, revoke(1));
-    denied(&mut rig, &elsewhere, put_leased("/other/x", 1));
-    let renewal = rig.reader().permit_renewal(
+    let namesake = Identity::of_user(owner.user.clone(), harness.reader().auth().revision());
+    ok(&mut harness, &owner, acquire(new_session(1)));
+    ok(&mut harness, &owner, grant(2));
+    denied(&mut harness, &elsewhere, revoke(1));
+    denied(&mut harness, &elsewhere, put_leased("/other/x", 1));
+    let renewal = harness.reader().permit_renewal(
         LeaseId::new(1),
         &elsewhere,
         elsewhere.grant.as_ref().unwrap().rights(),
     );
     assert_eq!(renewal, Err(Rejection::PermissionDenied));
-    denied(&mut rig, &namesake, revoke(2));
+    denied(&mut harness, &namesake, revoke(2));
     for lease in [1, 2] {
-        ok(&mut rig, &owner, revoke(lease));
+        ok(&mut harness, &owner, revoke(lease));
     }
 }
 
 #[test]
 fn an_owner_renews_its_session_only_with_the_rights_to_all_its_own_keys() {
-    let mut rig = secured();
+    let mut harness = secured();
     let wide = subject("a", &[Right::Write], "/");
     let narrow = subject("a", &[Right::Write], "/own/");
-    let may_renew = |rig: &Rig, who: &Identity| {
-        rig.reader()
+    let may_renew = |harness: &Harness, who: &Identity| {
+        harness
+            .reader()
             .permit_renewal(LeaseId::new(1), who, who.grant.as_ref().unwrap().rights())
             .is_ok()
     };
-    ok(&mut rig, &wide, grant(1));
+    ok(&mut harness, &wide, grant(1));
     for key in ["/own/a", "/own/b"] {
-        ok(&mut rig, &wide, put_leased(key, 1));
-        assert!(may_renew(&rig, &narrow), "{key}");
+        ok(&mut harness, &wide, put_leased(key, 1));
+        assert!(may_renew(&harness, &narrow), "{key}");
     }
-    // This key holds the lock, although its end is that of a leadership.
+    // This key holds the lock, although its end is that of a notice.
     ok(
-        &mut rig,
+        &mut harness,
         &wide,
-        put_leased("/pay/locks/orders/priority-elections/e/leader", 1),
+        put_leased("/pay/locks/orders/_notices/1", 1),
     );
-    assert!(may_renew(&rig, &wide) && !may_renew(&rig, &narrow));
-    denied(&mut rig, &narrow, revoke(1));
-    denied(&mut rig, &narrow, put_leased("/own/c", 1));
+    assert!(may_renew(&harness, &wide) && !may_renew(&harness, &narrow));
+    denied(&mut harness, &narrow, revoke(1));
+    denied(&mut harness, &narrow, put_leased("/own/c", 1));
 }
 
 /// Such a key holds the lock `/pay` of etcd's API.
 #[test]
-fn a_notice_or_a_leadership_is_exempt_only_with_the_right_to_its_cause() {
-    let election = (
-        "/pay/priority-elections/e/leader",
-        "/pay/priority-elections/e/candidates/1",
-    );
-    for (given, cause) in [("/pay/_notices/1", "/pay/_sessions/1"), election] {
-        let mut rig = secured();
-        let wide = subject("a", &[Right::Write], "/");
-        let [revoked, narrow] =
-            ["/own/", cause].map(|prefix| subject("a", &[Right::Write], prefix));
-        ok(&mut rig, &wide, grant(1));
-        ok(&mut rig, &Identity::cluster(), put_leased(given, 1));
-        denied(&mut rig, &revoked, revoke(1));
-        denied(&mut rig, &narrow, revoke(1));
-        ok(&mut rig, &wide, put_leased(cause, 1));
-        denied(&mut rig, &revoked, revoke(1));
-        ok(&mut rig, &narrow, revoke(1));
-    }
+fn a_notice_is_exempt_only_with_the_right_to_its_session() {
+    let notice = "/pay/_notices/1";
+    let record = "/pay/_sessions/1";
+    let mut harness = secured();
+    let wide = subject("a", &[Right::Write], "/");
+    let [revoked, narrow] = ["/own/", record].map(|prefix| subject("a", &[Right::Write], prefix));
+    ok(&mut harness, &wide, grant(1));
+    ok(&mut harness, &Identity::cluster(), put_leased(notice, 1));
+    denied(&mut harness, &revoked, revoke(1));
+    denied(&mut harness, &narrow, revoke(1));
+    ok(&mut harness, &wide, put_leased(record, 1));
+    denied(&mut harness, &revoked, revoke(1));
+    ok(&mut harness, &narrow, revoke(1));
 }
 
 #[test]
 fn a_notice_needs_the_right_to_the_claim_and_none_to_notices() {
-    let mut rig = secured();
-    ok(&mut rig, &member("a"), acquire(new_session(1)));
+    let mut harness = secured();
+    ok(&mut harness, &member("a"), acquire(new_session(1)));
     let notify = |key: &str| {
         let notice = Notice {
             key: bytes(key),
@@ -537,7 +543,7 @@ fn a_notice_needs_the_right_to_the_claim_and_none_to_notices() {
         )
     };
     denied(
-        &mut rig,
+        &mut harness,
         &subject("b", &[Right::Read], LOCK),
         notify("/pay/_notices/1"),
     );
@@ -548,13 +554,13 @@ fn a_notice_needs_the_right_to_the_claim_and_none_to_notices() {
         "/pay/kv/a",
     ] {
         ok(
-            &mut rig,
+            &mut harness,
             &subject("b", &[Right::Read, Right::TakePart], LOCK),
             notify(key),
         );
     }
     assert_eq!(
-        rig.keys_of(LeaseId::new(1)),
+        harness.keys_of(LeaseId::new(1)),
         ["/pay/_notices/1", "/pay/_sessions/1", "/pay/locks/orders/1"]
     );
     let parts =
@@ -563,12 +569,12 @@ fn a_notice_needs_the_right_to_the_claim_and_none_to_notices() {
         "https://issuer#admin".to_owned(),
         Arc::new(Grant::new(parts.into()).unwrap()),
     );
-    ok(&mut rig, &admin, revoke(1));
+    ok(&mut harness, &admin, revoke(1));
 }
 
 #[test]
 fn a_user_who_may_report_uses_only_its_own_sessions() {
-    let mut rig = secured();
+    let mut harness = secured();
     let may_report = allow(
         "report",
         model::Access::Write,
@@ -580,24 +586,24 @@ fn a_user_who_may_report_uses_only_its_own_sessions() {
         may_report,
         allow("report", model::Access::Read, "/pay/", "/pay0"),
     ] {
-        ok(&mut rig, &Identity::cluster(), Command::Auth(command));
+        ok(&mut harness, &Identity::cluster(), Command::Auth(command));
     }
     for command in ["a", "b"]
         .into_iter()
         .flat_map(|name| [add_user(name), grant_role(name, "report")])
     {
-        ok(&mut rig, &Identity::cluster(), Command::Auth(command));
+        ok(&mut harness, &Identity::cluster(), Command::Auth(command));
     }
     let [a, b] = [("a", 1), ("b", 2)].map(|(name, session)| {
-        let user = Identity::of_user(name.to_owned(), rig.reader().auth().revision());
+        let user = Identity::of_user(name.to_owned(), harness.reader().auth().revision());
         let Session::New(open) = new_session(session) else {
             panic!("it is new")
         };
-        ok(&mut rig, &user, recipe(&open.into()));
+        ok(&mut harness, &user, recipe(&open.into()));
         user
     });
     ok(
-        &mut rig,
+        &mut harness,
         &Identity::cluster(),
         put("/pay/config/a/b/releases/0000000000000001", ""),
     );
@@ -613,9 +619,9 @@ fn a_user_who_may_report_uses_only_its_own_sessions() {
         value: bytes("{}"),
     };
     let report = recipe(&report.into());
-    ok(&mut rig, &a, report.clone());
+    ok(&mut harness, &a, report.clone());
     assert_eq!(
-        rig.keys_of(LeaseId::new(1)),
+        harness.keys_of(LeaseId::new(1)),
         ["/pay/_sessions/1", "/pay/config/a/b/clients/web"]
     );
     let release = recipe(
@@ -632,14 +638,14 @@ fn a_user_who_may_report_uses_only_its_own_sessions() {
         put("/pay/config/a/b/clients/web", ""),
         acquire(new_session(3)),
     ] {
-        denied(&mut rig, &b, command);
+        denied(&mut harness, &b, command);
     }
-    ok(&mut rig, &a, revoke(1));
+    ok(&mut harness, &a, revoke(1));
 }
 
 #[test]
 fn the_last_party_of_a_barrier_ends_no_lock_of_another_party() {
-    let mut rig = secured();
+    let mut harness = secured();
     let arrive = |lease| {
         let prefix = bytes("/pay/cyclic-barriers/b/");
         recipe(
@@ -652,20 +658,21 @@ fn the_last_party_of_a_barrier_ends_no_lock_of_another_party() {
             .into(),
         )
     };
-    ok(&mut rig, &member("a"), arrive(1));
+    ok(&mut harness, &member("a"), arrive(1));
     ok(
-        &mut rig,
+        &mut harness,
         &member("a"),
         acquire(Session::Existing(LeaseId::new(1))),
     );
-    ok(&mut rig, &member("b"), arrive(2));
-    ok(&mut rig, &member("c"), arrive(3));
+    ok(&mut harness, &member("b"), arrive(2));
+    ok(&mut harness, &member("c"), arrive(3));
     assert!(
-        rig.keys_of(LeaseId::new(1))
+        harness
+            .keys_of(LeaseId::new(1))
             .contains(&contender_key(&bytes(LOCK), LeaseId::new(1)))
     );
     assert!(
-        !rig.reader().has_lease(LeaseId::new(2)),
+        !harness.reader().has_lease(LeaseId::new(2)),
         "a session without further keys ends with the trip"
     );
 }
@@ -681,26 +688,28 @@ fn expiry_for(name: &str) -> Command {
 
 #[test]
 fn a_late_expiry_does_not_end_the_lease_of_another_owner_with_the_same_id() {
-    let mut rig = secured();
+    let mut harness = secured();
     let session = OpenSession {
         lease: LeaseId::new(1),
         ttl: 60,
         record: None,
     };
-    ok(&mut rig, &member("b"), acquire(Session::New(session)));
+    ok(&mut harness, &member("b"), acquire(Session::New(session)));
     assert_eq!(
-        rig.reply_to(Identity::cluster(), expiry_for("a")).result,
+        harness
+            .reply_to(Identity::cluster(), expiry_for("a"))
+            .result,
         Err(Rejection::LeaseNotFound)
     );
-    assert!(!rig.keys_of(LeaseId::new(1)).is_empty());
+    assert!(!harness.keys_of(LeaseId::new(1)).is_empty());
 }
 
 #[test]
 fn a_late_grace_period_does_not_shorten_the_lease_of_another_owner_with_the_same_id() {
-    let mut rig = secured();
+    let mut harness = secured();
     let id = LeaseId::new(1);
     ok(
-        &mut rig,
+        &mut harness,
         &member("b"),
         acquire(Session::New(OpenSession {
             lease: id,
@@ -714,24 +723,24 @@ fn a_late_grace_period_does_not_shorten_the_lease_of_another_owner_with_the_same
         owner: member(name).lease_owner().into(),
     };
     assert_eq!(
-        rig.reply_to(Identity::cluster(), shorten("a")).result,
+        harness.reply_to(Identity::cluster(), shorten("a")).result,
         Err(Rejection::LeaseNotFound)
     );
-    assert_eq!(rig.reader().leases(), [(id, 60, 0)]);
-    ok(&mut rig, &Identity::cluster(), shorten("b"));
-    assert_eq!(rig.reader().leases(), [(id, 60, 2)]);
+    assert_eq!(harness.reader().leases(), [(id, 60, 0)]);
+    ok(&mut harness, &Identity::cluster(), shorten("b"));
+    assert_eq!(harness.reader().leases(), [(id, 60, 2)]);
 }
 
 #[test]
 fn the_owner_of_an_expired_session_frees_its_delayed_lock() {
-    let mut rig = secured();
+    let mut harness = secured();
     let value = bytes(r#"{"lock_delay":{"seconds":15,"locks":"/pay/locks/"}}"#);
     let record = Some(SessionRecord {
         key: bytes("/pay/_sessions/1"),
         value,
     });
     ok(
-        &mut rig,
+        &mut harness,
         &member("a"),
         acquire(Session::New(OpenSession {
             lease: LeaseId::new(1),
@@ -739,95 +748,95 @@ fn the_owner_of_an_expired_session_frees_its_delayed_lock() {
             record,
         })),
     );
-    ok(&mut rig, &Identity::cluster(), expiry_for("a"));
-    denied(&mut rig, &member("b"), release(1));
-    ok(&mut rig, &member("a"), release(1));
-    assert!(rig.keys_of(LeaseId::new(9)).is_empty());
+    ok(&mut harness, &Identity::cluster(), expiry_for("a"));
+    denied(&mut harness, &member("b"), release(1));
+    ok(&mut harness, &member("a"), release(1));
+    assert!(harness.keys_of(LeaseId::new(9)).is_empty());
 }
 
 #[test]
 fn one_delete_of_a_user_ends_leases_with_a_limited_number_of_keys() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     // Each session has 2 keys, and counts as 4 more.
     for session in 1..=15 {
-        ok(&mut rig, &user, acquire(new_session(session)));
+        ok(&mut harness, &user, acquire(new_session(session)));
     }
     let all = || delete(LOCK, "/pay/locks/orders0");
     assert_eq!(
-        rig.reply_to(user.clone(), all()).result,
+        harness.reply_to(user.clone(), all()).result,
         Err(Rejection::RequestTooLarge)
     );
-    ok(&mut rig, &user, release(1));
-    ok(&mut rig, &user, all());
-    assert_eq!(rig.reader().leases(), []);
+    ok(&mut harness, &user, release(1));
+    ok(&mut harness, &user, all());
+    assert_eq!(harness.reader().leases(), []);
 }
 
 #[test]
 fn deleting_the_own_key_of_a_lease_does_not_end_its_keys_in_other_namespaces() {
-    let mut rig = secured();
+    let mut harness = secured();
     let owner = subject("o", &[Right::Read, Right::Write], "/");
     let tenant = subject("t", &[Right::Read, Right::Write], "/pay/");
-    ok(&mut rig, &owner, acquire(new_session(1)));
-    ok(&mut rig, &owner, put_leased("/private/locks/job/1", 1));
-    ok(&mut rig, &tenant, delete(LOCK, "/pay/locks/orders0"));
+    ok(&mut harness, &owner, acquire(new_session(1)));
+    ok(&mut harness, &owner, put_leased("/private/locks/job/1", 1));
+    ok(&mut harness, &tenant, delete(LOCK, "/pay/locks/orders0"));
     assert_eq!(
-        rig.keys_of(LeaseId::new(1)),
+        harness.keys_of(LeaseId::new(1)),
         ["/pay/_sessions/1", "/private/locks/job/1"]
     );
 }
 
 #[test]
 fn another_tenant_does_not_add_rewrite_or_remove_the_record_of_a_session() {
-    let mut rig = secured();
+    let mut harness = secured();
     let owner = subject("o", &[Right::Read, Right::Write], "/");
     let tenant = subject("t", &[Right::Read, Right::Write], "/pay/");
-    ok(&mut rig, &owner, grant(1));
-    ok(&mut rig, &owner, put_leased("/pay/locks/job/1", 1));
-    denied(&mut rig, &tenant, put_leased("/pay/_sessions/1", 1));
-    ok(&mut rig, &owner, put_leased("/pay/_sessions/1", 1));
-    ok(&mut rig, &owner, put_leased("/private/locks/job/1", 1));
+    ok(&mut harness, &owner, grant(1));
+    ok(&mut harness, &owner, put_leased("/pay/locks/job/1", 1));
+    denied(&mut harness, &tenant, put_leased("/pay/_sessions/1", 1));
+    ok(&mut harness, &owner, put_leased("/pay/_sessions/1", 1));
+    ok(&mut harness, &owner, put_leased("/private/locks/job/1", 1));
     for command in [
         delete("/pay/_sessions/1", ""),
         delete("/pay/", "/pay0"),
         put("/pay/_sessions/1", ""),
     ] {
-        denied(&mut rig, &tenant, command);
+        denied(&mut harness, &tenant, command);
     }
     let rewrite = model::PutRequest {
         key: "/pay/_sessions/1".into(),
         ignore_lease: true,
         ..Default::default()
     };
-    denied(&mut rig, &tenant, Command::Put(rewrite.clone()));
-    ok(&mut rig, &owner, Command::Put(rewrite));
-    ok(&mut rig, &owner, delete("/private/locks/job/1", ""));
-    ok(&mut rig, &tenant, delete("/pay/", "/pay0"));
+    denied(&mut harness, &tenant, Command::Put(rewrite.clone()));
+    ok(&mut harness, &owner, Command::Put(rewrite));
+    ok(&mut harness, &owner, delete("/private/locks/job/1", ""));
+    ok(&mut harness, &tenant, delete("/pay/", "/pay0"));
 }
 
 #[test]
 fn a_lease_of_a_user_has_few_long_keys() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
-    ok(&mut rig, &user, grant(1));
+    ok(&mut harness, &user, grant(1));
     // Each counts as 13 KiB.
     let attach = |number: usize| put_leased(&format!("/pay/{number:01895}"), 1);
     for number in 0..38 {
-        ok(&mut rig, &user, attach(number));
+        ok(&mut harness, &user, attach(number));
     }
     assert_eq!(
-        rig.reply_to(user.clone(), attach(38)).result,
+        harness.reply_to(user.clone(), attach(38)).result,
         Err(Rejection::RequestTooLarge)
     );
-    ok(&mut rig, &user, revoke(1));
+    ok(&mut harness, &user, revoke(1));
 }
 
 #[test]
 fn deleted_keys_cost_a_user_more_than_keys_that_it_reads() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     for number in 0..300 {
-        ok(&mut rig, &user, put(&format!("/pay/kv/{number}"), ""));
+        ok(&mut harness, &user, put(&format!("/pay/kv/{number}"), ""));
     }
     let ranges = [("/pay/kv/", "/pay/kv0"), ("/pay/x/", "/pay/x0")];
     let success = ranges
@@ -838,38 +847,48 @@ fn deleted_keys_cost_a_user_more_than_keys_that_it_reads() {
         ..Default::default()
     });
     assert_eq!(
-        rig.reply_to(user, deletes.clone()).result,
+        harness.reply_to(user, deletes.clone()).result,
         Err(Rejection::RequestTooLarge)
     );
-    ok(&mut rig, &Identity::cluster(), deletes);
+    ok(&mut harness, &Identity::cluster(), deletes);
 }
 
 #[test]
 fn deleted_keys_cost_a_user_more_if_they_are_long() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     for number in 0..120 {
-        ok(&mut rig, &user, put(&format!("/pay/short/{number}"), ""));
         ok(
-            &mut rig,
+            &mut harness,
+            &user,
+            put(&format!("/pay/short/{number}"), ""),
+        );
+        ok(
+            &mut harness,
             &user,
             put(&format!("/pay/long/{number:0240}"), ""),
         );
         ok(
-            &mut rig,
+            &mut harness,
             &user,
             put(&format!("/pay/large/{number}"), &"v".repeat(960)),
         );
-        ok(&mut rig, &user, put(&format!("/pay/large/{number}-"), ""));
+        ok(
+            &mut harness,
+            &user,
+            put(&format!("/pay/large/{number}-"), ""),
+        );
     }
     assert_eq!(
-        rig.reply_to(user.clone(), delete("/pay/large/", "/pay/large0"))
+        harness
+            .reply_to(user.clone(), delete("/pay/large/", "/pay/large0"))
             .result,
         Err(Rejection::RequestTooLarge)
     );
-    ok(&mut rig, &user, delete("/pay/short/", "/pay/short0"));
+    ok(&mut harness, &user, delete("/pay/short/", "/pay/short0"));
     assert_eq!(
-        rig.reply_to(user, delete("/pay/long/", "/pay/long0"))
+        harness
+            .reply_to(user, delete("/pay/long/", "/pay/long0"))
             .result,
         Err(Rejection::RequestTooLarge)
     );
@@ -877,29 +896,33 @@ fn deleted_keys_cost_a_user_more_if_they_are_long() {
 
 #[test]
 fn deleted_keys_cost_a_user_more_if_they_are_on_a_lease() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
-    ok(&mut rig, &user, grant(1));
+    ok(&mut harness, &user, grant(1));
     for number in 0..120 {
-        ok(&mut rig, &user, put(&format!("/pay/plain/{number}"), ""));
         ok(
-            &mut rig,
+            &mut harness,
+            &user,
+            put(&format!("/pay/plain/{number}"), ""),
+        );
+        ok(
+            &mut harness,
             &user,
             put_leased(&format!("/pay/leased/{number}"), 1),
         );
     }
     let leased = || delete("/pay/leased/", "/pay/leased0");
-    ok(&mut rig, &user, delete("/pay/plain/", "/pay/plain0"));
+    ok(&mut harness, &user, delete("/pay/plain/", "/pay/plain0"));
     assert_eq!(
-        rig.reply_to(user, leased()).result,
+        harness.reply_to(user, leased()).result,
         Err(Rejection::RequestTooLarge)
     );
-    ok(&mut rig, &Identity::cluster(), leased());
+    ok(&mut harness, &Identity::cluster(), leased());
 }
 
 #[test]
 fn the_checks_of_the_rights_to_leases_spend_the_budget_of_a_write() {
-    let mut rig = secured();
+    let mut harness = secured();
     let owner = subject("u", &[Right::Read, Right::Write], "/");
     // Each check examines one key in each range of this token.
     let narrow = writer_of(
@@ -909,16 +932,16 @@ fn the_checks_of_the_rights_to_leases_spend_the_budget_of_a_write() {
             .chain(["/pay".to_owned()]),
     );
     for lease in 1..=10 {
-        ok(&mut rig, &owner, grant(lease));
+        ok(&mut harness, &owner, grant(lease));
         for number in 0..60 {
             ok(
-                &mut rig,
+                &mut harness,
                 &owner,
                 put_leased(&format!("/a/{number}/{lease}"), lease),
             );
         }
         ok(
-            &mut rig,
+            &mut harness,
             &owner,
             put_leased(&format!("/pay/kv/{lease}"), lease),
         );
@@ -934,32 +957,32 @@ fn the_checks_of_the_rights_to_leases_spend_the_budget_of_a_write() {
             ..Default::default()
         })
     };
-    ok(&mut rig, &narrow, puts(3));
+    ok(&mut harness, &narrow, puts(3));
     assert_eq!(
-        rig.reply_to(narrow.clone(), puts(10)).result,
+        harness.reply_to(narrow.clone(), puts(10)).result,
         Err(Rejection::RequestTooLarge)
     );
 
     for number in 0..10 {
         ok(
-            &mut rig,
+            &mut harness,
             &owner,
             put_leased(&format!("/pay{number}/_sessions/1"), 1),
         );
     }
-    ok(&mut rig, &narrow, delete("/pay0", "/pay2"));
+    ok(&mut harness, &narrow, delete("/pay0", "/pay2"));
     assert_eq!(
-        rig.reply_to(narrow, delete("/pay2", "/pay:")).result,
+        harness.reply_to(narrow, delete("/pay2", "/pay:")).result,
         Err(Rejection::RequestTooLarge)
     );
 }
 
 #[test]
 fn a_write_of_a_user_counts_few_ranges() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     for key in ["/pay/1", "/pay/2"] {
-        ok(&mut rig, &user, put(key, ""));
+        ok(&mut harness, &user, put(key, ""));
     }
     let all = read("/pay/", "/pay0");
     for range in [
@@ -974,37 +997,37 @@ fn a_write_of_a_user_counts_few_ranges() {
             ops.push(Op::Put(put_request("/pay/1", "")));
             Command::Txn(txn(ops))
         };
-        ok(&mut rig, &user, counts(50));
+        ok(&mut harness, &user, counts(50));
         assert_eq!(
-            rig.reply_to(user.clone(), counts(70)).result,
+            harness.reply_to(user.clone(), counts(70)).result,
             Err(Rejection::RequestTooLarge)
         );
-        ok(&mut rig, &Identity::cluster(), counts(70));
+        ok(&mut harness, &Identity::cluster(), counts(70));
     }
 }
 
 #[test]
 fn only_root_creates_very_long_keys() {
-    let mut rig = secured();
+    let mut harness = secured();
     let user = subject("u", &[Right::Write], "/pay/");
     let long = format!("/pay/{}", "k".repeat(1896));
-    ok(&mut rig, &user, put(&long[..1900], ""));
+    ok(&mut harness, &user, put(&long[..1900], ""));
     let with_zero = format!("{}\0", &long[..1899]);
     assert_eq!(
-        rig.reply_to(user.clone(), put(&with_zero, "")).result,
+        harness.reply_to(user.clone(), put(&with_zero, "")).result,
         Err(Rejection::RequestTooLarge)
     );
     assert_eq!(
-        rig.reply_to(user.clone(), put(&long, "")).result,
+        harness.reply_to(user.clone(), put(&long, "")).result,
         Err(Rejection::RequestTooLarge)
     );
-    ok(&mut rig, &Identity::cluster(), put(&long, ""));
-    ok(&mut rig, &user, put(&long, "again"));
+    ok(&mut harness, &Identity::cluster(), put(&long, ""));
+    ok(&mut harness, &user, put(&long, "again"));
 }
 
 #[test]
 fn a_repeated_request_shows_its_session_only_with_the_right_to_it() {
-    let mut rig = secured();
+    let mut harness = secured();
     let Session::New(open) = new_session(1) else {
         panic!("it is new")
     };
@@ -1018,29 +1041,37 @@ fn a_repeated_request_shows_its_session_only_with_the_right_to_it() {
         command,
     };
     let once = recipe(&recipes::Command::Idempotent(once));
-    ok(&mut rig, &member("a"), once.clone());
-    denied(&mut rig, &subject("a", &[Right::Write], "/other/"), once);
+    ok(&mut harness, &member("a"), once.clone());
+    denied(
+        &mut harness,
+        &subject("a", &[Right::Write], "/other/"),
+        once,
+    );
 }
 
 #[test]
 fn a_lease_without_own_keys_needs_a_token_with_the_rights_of_the_granting_one() {
-    let mut rig = secured();
+    let mut harness = secured();
     let elsewhere = subject("a", &[Right::Read, Right::Write], "/other/");
-    ok(&mut rig, &member("a"), grant(1));
-    denied(&mut rig, &elsewhere, revoke(1));
-    denied(&mut rig, &elsewhere, put_leased("/other/x", 1));
+    ok(&mut harness, &member("a"), grant(1));
+    denied(&mut harness, &elsewhere, revoke(1));
+    denied(&mut harness, &elsewhere, put_leased("/other/x", 1));
     ok(
-        &mut rig,
+        &mut harness,
         &Identity::cluster(),
         put_leased("/pay/_notices/1", 1),
     );
-    denied(&mut rig, &elsewhere, revoke(1));
+    denied(&mut harness, &elsewhere, revoke(1));
     ok(
-        &mut rig,
+        &mut harness,
         &member("a"),
         acquire(Session::Existing(LeaseId::new(1))),
     );
-    ok(&mut rig, &subject("a", &[Right::TakePart], "/"), revoke(1));
+    ok(
+        &mut harness,
+        &subject("a", &[Right::TakePart], "/"),
+        revoke(1),
+    );
 }
 
 fn claim_and_campaign(prefix: &str, lease: i64) -> [Command; 2] {
@@ -1056,10 +1087,10 @@ fn claim_and_campaign(prefix: &str, lease: i64) -> [Command; 2] {
 }
 
 #[test]
-fn the_right_to_take_part_creates_claims_only_in_lines_of_their_kind() {
-    let mut rig = secured();
+fn the_right_to_take_part_creates_claims_only_in_wait_queues_of_their_kind() {
+    let mut harness = secured();
     let who = member("a");
-    ok(&mut rig, &who, grant(0xdb));
+    ok(&mut harness, &who, grant(0xdb));
     for prefix in [
         "/pay/schedules/",
         "/pay/_sessions/",
@@ -1068,18 +1099,18 @@ fn the_right_to_take_part_creates_claims_only_in_lines_of_their_kind() {
         "/pay/elections/",
     ] {
         for command in claim_and_campaign(prefix, 0xdb) {
-            denied(&mut rig, &who, command);
+            denied(&mut harness, &who, command);
         }
     }
     let [claim, campaign] = claim_and_campaign(LOCK, 0xdb);
-    denied(&mut rig, &who, campaign);
-    ok(&mut rig, &who, claim);
+    denied(&mut harness, &who, campaign);
+    ok(&mut harness, &who, claim);
     let [claim, campaign] = claim_and_campaign("/pay/elections/e/", 0xdb);
-    denied(&mut rig, &who, claim);
-    ok(&mut rig, &who, campaign);
+    denied(&mut harness, &who, claim);
+    ok(&mut harness, &who, campaign);
     let [_, campaign] = claim_and_campaign("/pay/schedules/", 0xdb);
     ok(
-        &mut rig,
+        &mut harness,
         &subject("a", &[Right::Read, Right::Write], "/pay/"),
         campaign,
     );
@@ -1087,32 +1118,36 @@ fn the_right_to_take_part_creates_claims_only_in_lines_of_their_kind() {
 
 #[test]
 fn the_right_to_take_part_makes_no_claim_of_another_key() {
-    let mut rig = secured();
+    let mut harness = secured();
     let who = member("a");
-    ok(&mut rig, &who, grant(0xdb));
-    ok(&mut rig, &Identity::cluster(), put("/pay/data/db", "kept"));
+    ok(&mut harness, &who, grant(0xdb));
+    ok(
+        &mut harness,
+        &Identity::cluster(),
+        put("/pay/data/db", "kept"),
+    );
     let resign = Release {
         key: bytes("/pay/data/db"),
-        token: Some(rig.reader().revision()),
+        token: Some(harness.reader().revision()),
     };
-    denied(&mut rig, &who, recipe(&resign.into()));
+    denied(&mut harness, &who, recipe(&resign.into()));
     for command in claim_and_campaign("/pay/data/", 0xdb) {
-        denied(&mut rig, &who, command);
+        denied(&mut harness, &who, command);
     }
 }
 
 #[test]
 fn the_right_to_take_part_changes_no_key_without_a_lease_but_a_barrier() {
-    let mut rig = secured();
+    let mut harness = secured();
     let who = member("a");
     let key = || bytes("/pay/schedules/db");
     ok(
-        &mut rig,
+        &mut harness,
         &Identity::cluster(),
         put("/pay/schedules/db", "kept"),
     );
     let prefix = bytes("/pay/schedules/");
-    let term = rig.reader().revision();
+    let term = harness.reader().revision();
     for command in [
         recipes::Command::GiveUp(GiveUp {
             record: key(),
@@ -1135,11 +1170,15 @@ fn the_right_to_take_part_changes_no_key_without_a_lease_but_a_barrier() {
             about: None,
         }),
     ] {
-        denied(&mut rig, &who, recipe(&command));
+        denied(&mut harness, &who, recipe(&command));
     }
-    ok(&mut rig, &Identity::cluster(), put("/pay/barriers/b", ""));
     ok(
-        &mut rig,
+        &mut harness,
+        &Identity::cluster(),
+        put("/pay/barriers/b", ""),
+    );
+    ok(
+        &mut harness,
         &who,
         recipe(
             &Release {
@@ -1153,9 +1192,9 @@ fn the_right_to_take_part_changes_no_key_without_a_lease_but_a_barrier() {
 
 #[test]
 fn the_right_to_take_part_ends_only_whole_claims() {
-    let mut rig = secured();
+    let mut harness = secured();
     let who = member("a");
-    ok(&mut rig, &who, grant(1));
+    ok(&mut harness, &who, grant(1));
     let commands = |key: &str| {
         [
             recipe(
@@ -1185,15 +1224,14 @@ fn the_right_to_take_part_ends_only_whole_claims() {
     };
     for folder in [
         "_sessions",
-        "priority-elections/e/candidates",
         "rw-locks/a/write",
         "_meta/queues/q/holds",
         "kv",
     ] {
         let key = format!("/pay/{folder}/1");
-        ok(&mut rig, &Identity::cluster(), put_leased(&key, 1));
+        ok(&mut harness, &Identity::cluster(), put_leased(&key, 1));
         for command in commands(&key) {
-            denied(&mut rig, &who, command);
+            denied(&mut harness, &who, command);
         }
     }
     for key in [
@@ -1201,12 +1239,12 @@ fn the_right_to_take_part_ends_only_whole_claims() {
         "/pay/_meta/lock-sets/a/1",
         "/pay/semaphores/a/claims/1",
     ] {
-        ok(&mut rig, &Identity::cluster(), put_leased(key, 1));
+        ok(&mut harness, &Identity::cluster(), put_leased(key, 1));
         let [release, amend, give_up] = commands(key);
-        denied(&mut rig, &who, release.clone());
+        denied(&mut harness, &who, release.clone());
         // The last command finds no key.
         for command in [amend, give_up, release] {
-            ok(&mut rig, &who, command);
+            ok(&mut harness, &who, command);
         }
     }
     for key in [
@@ -1215,9 +1253,9 @@ fn the_right_to_take_part_ends_only_whole_claims() {
         "/pay/groups/a/1",
         "/pay/cyclic-barriers/a/parties/1",
     ] {
-        ok(&mut rig, &Identity::cluster(), put_leased(key, 1));
+        ok(&mut harness, &Identity::cluster(), put_leased(key, 1));
         let [release, ..] = commands(key);
-        ok(&mut rig, &who, release);
+        ok(&mut harness, &who, release);
     }
 }
 
@@ -1225,7 +1263,7 @@ fn the_right_to_take_part_ends_only_whole_claims() {
 /// get no claim.
 #[test]
 fn a_repeated_claim_that_writes_nothing_needs_the_right_to_take_part() {
-    let mut rig = secured();
+    let mut harness = secured();
     let may_read = allow("read", model::Access::Read, "/pay/", "/pay0");
     for command in [
         add_user("reader"),
@@ -1233,23 +1271,14 @@ fn a_repeated_claim_that_writes_nothing_needs_the_right_to_take_part() {
         may_read,
         grant_role("reader", "read"),
     ] {
-        ok(&mut rig, &Identity::cluster(), Command::Auth(command));
+        ok(&mut harness, &Identity::cluster(), Command::Auth(command));
     }
-    let reader = Identity::of_user("reader".to_owned(), rig.reader().auth().revision());
-    ok(&mut rig, &member("a"), grant(1));
-    let session = Session::Existing(LeaseId::new(1));
-    let nominate = Nominate {
-        prefix: bytes("/pay/priority-elections/e/"),
-        session,
-        value: bytes("{}\n"),
-    };
-    for command in claim_and_campaign("/pay/line/", 1)
-        .into_iter()
-        .chain([recipe(&nominate.into())])
-    {
-        ok(&mut rig, &member("a"), command.clone());
-        ok(&mut rig, &member("a"), command.clone());
-        denied(&mut rig, &reader, command);
+    let reader = Identity::of_user("reader".to_owned(), harness.reader().auth().revision());
+    ok(&mut harness, &member("a"), grant(1));
+    for command in claim_and_campaign("/pay/line/", 1) {
+        ok(&mut harness, &member("a"), command.clone());
+        ok(&mut harness, &member("a"), command.clone());
+        denied(&mut harness, &reader, command);
     }
 }
 
@@ -1270,7 +1299,7 @@ fn guest() -> Identity {
 
 #[test]
 fn only_a_writer_of_its_whole_namespace_makes_a_session_span_namespaces() {
-    let mut rig = secured();
+    let mut harness = secured();
     let guest = guest();
     let puts = |keys: &[&str], lease| {
         let put = |key: &&str| {
@@ -1281,64 +1310,71 @@ fn only_a_writer_of_its_whole_namespace_makes_a_session_span_namespaces() {
         };
         Command::Txn(txn(keys.iter().map(put).collect()))
     };
-    ok(&mut rig, &guest, acquire(new_session(1)));
+    ok(&mut harness, &guest, acquire(new_session(1)));
     let opened = lock("/own/locks/a/", new_session(2), Enqueue::TryOnly);
     for command in [
         put_leased("/own/a", 1),
         puts(&["/own/a"], 1),
         recipe(&opened.into()),
     ] {
-        denied(&mut rig, &guest, command);
+        denied(&mut harness, &guest, command);
     }
     for command in claim_and_campaign("/own/line/", 1) {
-        denied(&mut rig, &guest, command);
+        denied(&mut harness, &guest, command);
     }
     // The record can also come with the other key, or after it.
-    ok(&mut rig, &guest, grant(3));
-    denied(&mut rig, &guest, puts(&["/own/a", "/pay/_sessions/3"], 3));
-    ok(&mut rig, &guest, put_leased("/own/a", 3));
-    denied(&mut rig, &guest, put_leased("/pay/_sessions/3", 3));
+    ok(&mut harness, &guest, grant(3));
+    denied(
+        &mut harness,
+        &guest,
+        puts(&["/own/a", "/pay/_sessions/3"], 3),
+    );
+    ok(&mut harness, &guest, put_leased("/own/a", 3));
+    denied(&mut harness, &guest, put_leased("/pay/_sessions/3", 3));
     // A plain lease can span namespaces, and so can a session in the guest's own namespace.
     ok(
-        &mut rig,
+        &mut harness,
         &guest,
         acquire(Session::Existing(LeaseId::new(3))),
     );
-    ok(&mut rig, &guest, put_leased("/own/_sessions/3", 3));
+    ok(&mut harness, &guest, put_leased("/own/_sessions/3", 3));
     ok(
-        &mut rig,
+        &mut harness,
         &subject("owner", &[Right::Read, Right::Write], "/pay/"),
         delete("/pay/", "/pay0"),
     );
-    assert_eq!(rig.keys_of(LeaseId::new(3)), ["/own/_sessions/3", "/own/a"]);
+    assert_eq!(
+        harness.keys_of(LeaseId::new(3)),
+        ["/own/_sessions/3", "/own/a"]
+    );
 }
 
 #[test]
 fn the_owner_of_a_namespace_deletes_a_claim_that_looks_like_the_record_of_a_session() {
-    let mut rig = secured();
+    let mut harness = secured();
     let guest = guest();
-    ok(&mut rig, &guest, grant(1));
-    ok(&mut rig, &guest, put_leased("/own/a", 1));
+    ok(&mut harness, &guest, grant(1));
+    ok(&mut harness, &guest, put_leased("/own/a", 1));
     let [claim, _] = claim_and_campaign("/pay/locks/_sessions/", 1);
-    ok(&mut rig, &guest, claim);
+    ok(&mut harness, &guest, claim);
     ok(
-        &mut rig,
+        &mut harness,
         &subject("owner", &[Right::Read, Right::Write], "/pay/"),
         delete("/pay/", "/pay0"),
     );
-    assert_eq!(rig.keys_of(LeaseId::new(1)), ["/own/a"]);
+    assert_eq!(harness.keys_of(LeaseId::new(1)), ["/own/a"]);
 }
 
 #[test]
 fn a_writer_of_the_namespace_forges_no_notice() {
-    let mut rig = secured();
+    let mut harness = secured();
     let writer = subject("w", &[Right::Read, Right::Write], "/pay/");
-    ok(&mut rig, &member("a"), acquire(new_session(1)));
-    denied(&mut rig, &writer, put_leased("/pay/_notices/1", 1));
+    ok(&mut harness, &member("a"), acquire(new_session(1)));
+    denied(&mut harness, &writer, put_leased("/pay/_notices/1", 1));
     let [_, campaign] = claim_and_campaign("/pay/_notices/", 1);
-    denied(&mut rig, &writer, campaign);
+    denied(&mut harness, &writer, campaign);
     ok(
-        &mut rig,
+        &mut harness,
         &Identity::cluster(),
         put_leased("/pay/_notices/1", 1),
     );
@@ -1346,31 +1382,31 @@ fn a_writer_of_the_namespace_forges_no_notice() {
         ignore_lease: true,
         ..put_request("/pay/_notices/1", "forged")
     };
-    denied(&mut rig, &writer, Command::Put(rewrite));
+    denied(&mut harness, &writer, Command::Put(rewrite));
 }
 
 #[test]
 fn a_subject_has_a_limited_number_of_leases_with_all_its_tokens() {
-    let mut rig = secured();
-    let root = Identity::of_user("root".to_owned(), rig.reader().auth().revision());
+    let mut harness = secured();
+    let root = Identity::of_user("root".to_owned(), harness.reader().auth().revision());
     for lease in 1..=200 {
         ok(
-            &mut rig,
+            &mut harness,
             &subject("a", &[Right::Write], &format!("/{lease}/")),
             grant(lease),
         );
-        ok(&mut rig, &root, grant(1000 + lease));
+        ok(&mut harness, &root, grant(1000 + lease));
     }
-    rig.flush();
-    rig.restart();
+    harness.flush();
+    harness.restart();
     for command in [grant(201), acquire(new_session(201))] {
         assert_eq!(
-            rig.reply_to(member("a"), command).result,
+            harness.reply_to(member("a"), command).result,
             Err(Rejection::TooManyLeases)
         );
     }
-    ok(&mut rig, &member("b"), grant(202));
-    ok(&mut rig, &root, grant(203));
-    ok(&mut rig, &root, revoke(1));
-    ok(&mut rig, &member("a"), acquire(new_session(201)));
+    ok(&mut harness, &member("b"), grant(202));
+    ok(&mut harness, &root, grant(203));
+    ok(&mut harness, &root, revoke(1));
+    ok(&mut harness, &member("a"), acquire(new_session(201)));
 }

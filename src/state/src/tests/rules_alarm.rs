@@ -2,15 +2,14 @@
 //! exports and imports.
 
 use model::{
-    Alarm, AlarmCause, AlarmChange, AlarmKind, ClusterId, ClusterNote, Command, LeaseCheckpoint,
+    Alarm, AlarmCause, AlarmChange, AlarmKind, ClusterId, ClusterRecord, Command, LeaseCheckpoint,
     LeaseId, LogId, LogIndex, MemberId, Op, Rejection, Succession, Term, TxnRequest,
 };
-use recipes::sync::{Candidate, Nominate, StepDown};
 use recipes::{Enqueue, Release, Session, contender_key};
 
-use super::rig::{
-    Rig, bytes, compact, delete, delete_request, grant, lock, put, put_leased, put_request, revoke,
-    txn,
+use super::harness::{
+    Harness, compact, delete, delete_request, grant, lock, put, put_leased, put_request,
+    revoke, txn,
 };
 use crate::Outcome;
 
@@ -43,125 +42,101 @@ fn corrupt() -> Alarm {
 
 #[test]
 fn there_is_one_of_a_kind_for_a_member_until_it_is_ended() {
-    let mut rig = Rig::in_memory();
-    assert_eq!(rig.ok(raise(full())), Outcome::Alarm(Some(full())));
-    assert_eq!(rig.ok(raise(full())), Outcome::Alarm(Some(full())));
-    assert_eq!(rig.ok(raise(corrupt())), Outcome::Alarm(Some(corrupt())));
-    assert_eq!(rig.reader().alarms().unwrap(), [full(), corrupt()]);
+    let mut harness = Harness::in_memory();
+    assert_eq!(harness.ok(raise(full())), Outcome::Alarm(Some(full())));
+    assert_eq!(harness.ok(raise(full())), Outcome::Alarm(Some(full())));
     assert_eq!(
-        rig.ok(end(AlarmKind::NoSpace, TWO)),
+        harness.ok(raise(corrupt())),
+        Outcome::Alarm(Some(corrupt()))
+    );
+    assert_eq!(harness.reader().alarms().unwrap(), [full(), corrupt()]);
+    assert_eq!(
+        harness.ok(end(AlarmKind::NoSpace, TWO)),
         Outcome::Alarm(None),
         "that is another member's"
     );
     assert_eq!(
-        rig.ok(end(AlarmKind::NoSpace, ONE)),
+        harness.ok(end(AlarmKind::NoSpace, ONE)),
         Outcome::Alarm(Some(full()))
     );
-    assert_eq!(rig.ok(end(AlarmKind::NoSpace, ONE)), Outcome::Alarm(None));
-    assert_eq!(rig.reader().alarms().unwrap(), [corrupt()]);
+    assert_eq!(
+        harness.ok(end(AlarmKind::NoSpace, ONE)),
+        Outcome::Alarm(None)
+    );
+    assert_eq!(harness.reader().alarms().unwrap(), [corrupt()]);
 }
 
 #[test]
 fn a_request_takes_over_a_detected_alarm_and_not_the_other_way_round() {
-    let mut rig = Rig::in_memory();
+    let mut harness = Harness::in_memory();
     let of_watch = alarm(AlarmKind::NoSpace, ONE, AlarmCause::Watch);
-    rig.ok(raise(of_watch));
-    assert_eq!(rig.ok(raise(full())), Outcome::Alarm(Some(full())));
-    assert_eq!(rig.ok(raise(of_watch)), Outcome::Alarm(Some(full())));
-    assert_eq!(rig.reader().alarms().unwrap(), [full()]);
+    harness.ok(raise(of_watch));
+    assert_eq!(harness.ok(raise(full())), Outcome::Alarm(Some(full())));
+    assert_eq!(harness.ok(raise(of_watch)), Outcome::Alarm(Some(full())));
+    assert_eq!(harness.reader().alarms().unwrap(), [full()]);
 }
 
 #[test]
 fn without_space_only_writes_that_add_data_are_refused() {
-    let mut rig = Rig::in_memory();
-    rig.apply([
+    let mut harness = Harness::in_memory();
+    harness.apply([
         grant(1),
         grant(2),
         put_leased("a", 1),
         put("b", ""),
         put("c", ""),
     ]);
-    rig.ok(raise(full()));
+    harness.ok(raise(full()));
     let deletes = || txn(vec![Op::Delete(delete_request("c", ""))]);
     let writes = TxnRequest {
         failure: vec![Op::Put(put_request("b", ""))],
         ..deletes()
     };
     for command in [put("d", ""), grant(3), Command::Txn(writes)] {
-        assert_eq!(rig.refused(command), Rejection::NoSpace);
+        assert_eq!(harness.refused(command), Rejection::NoSpace);
     }
-    rig.ok(delete("b", ""));
-    rig.ok(Command::Txn(deletes()));
-    rig.ok(revoke(1));
-    rig.ok(Command::LeaseCheckpoint(vec![LeaseCheckpoint {
+    harness.ok(delete("b", ""));
+    harness.ok(Command::Txn(deletes()));
+    harness.ok(revoke(1));
+    harness.ok(Command::LeaseCheckpoint(vec![LeaseCheckpoint {
         id: LeaseId::new(2),
         remaining: 5,
     }]));
-    rig.ok(compact(3));
-    rig.ok(end(AlarmKind::NoSpace, ONE));
-    rig.ok(put("d", ""));
+    harness.ok(compact(3));
+    harness.ok(end(AlarmKind::NoSpace, ONE));
+    harness.ok(put("d", ""));
 }
 
 #[test]
 fn without_space_a_recipe_is_refused_if_it_would_take_some() {
-    let mut rig = Rig::in_memory();
+    let mut harness = Harness::in_memory();
     let session = LeaseId::new(9);
-    rig.ok(grant(9));
+    harness.ok(grant(9));
     let acquire = || {
         let claim = lock("lock/", Session::Existing(session), Enqueue::TryOnly);
         Command::Recipe(recipes::Command::Claim(claim).encode())
     };
-    rig.ok(raise(full()));
-    assert_eq!(rig.refused(acquire()), Rejection::NoSpace);
-    rig.ok(end(AlarmKind::NoSpace, ONE));
-    rig.ok(acquire());
-    rig.ok(raise(full()));
-    // A client that has missed the answer repeats its request.
-    rig.ok(acquire());
-    rig.ok(acquire());
+    harness.ok(raise(full()));
+    assert_eq!(harness.refused(acquire()), Rejection::NoSpace);
+    harness.ok(end(AlarmKind::NoSpace, ONE));
+    harness.ok(acquire());
+    harness.ok(raise(full()));
+    // A client that has missed the response repeats its request.
+    harness.ok(acquire());
+    harness.ok(acquire());
     let release = Release {
         key: contender_key(b"lock/", session),
         token: None,
     };
-    rig.ok(Command::Recipe(recipes::Command::Release(release).encode()));
-}
-
-#[test]
-fn without_space_a_leader_can_hand_over() {
-    let mut rig = Rig::in_memory();
-    let prefix = bytes("/a/priority-elections/e/");
-    for lease in [1, 2] {
-        let session = Session::Existing(LeaseId::new(lease));
-        let value = Candidate::default().write();
-        let nominate = recipes::Command::Nominate(Nominate {
-            prefix: prefix.clone(),
-            session,
-            value,
-        });
-        rig.apply([grant(lease), Command::Recipe(nominate.encode())]);
-    }
-    rig.ok(raise(full()));
-    let step_down = StepDown {
-        prefix,
-        lease: LeaseId::new(1),
-        term: None,
-        successor: None,
-    };
-    rig.ok(Command::Recipe(
-        recipes::Command::StepDown(step_down).encode(),
-    ));
-    assert!(
-        rig.reader()
-            .is_attached(LeaseId::new(2), b"/a/priority-elections/e/leader")
-    );
+    harness.ok(Command::Recipe(recipes::Command::Release(release).encode()));
 }
 
 #[test]
 fn while_data_differ_nothing_of_clients_is_applied() {
-    let mut rig = Rig::in_memory();
-    rig.apply([grant(1), put("a", "")]);
-    rig.ok(raise(corrupt()));
-    rig.ok(raise(full()));
+    let mut harness = Harness::in_memory();
+    harness.apply([grant(1), put("a", "")]);
+    harness.ok(raise(corrupt()));
+    harness.ok(raise(full()));
     let commands = [
         put("b", ""),
         delete("a", ""),
@@ -172,55 +147,55 @@ fn while_data_differ_nothing_of_clients_is_applied() {
     ];
     for command in commands {
         assert_eq!(
-            rig.refused(command),
+            harness.refused(command),
             Rejection::Corrupt,
             "before anything else"
         );
     }
-    rig.ok(end(AlarmKind::Corrupt, TWO));
-    assert_eq!(rig.refused(put("b", "")), Rejection::NoSpace);
+    harness.ok(end(AlarmKind::Corrupt, TWO));
+    assert_eq!(harness.refused(put("b", "")), Rejection::NoSpace);
 }
 
 #[test]
 fn there_is_one_version_to_go_back_to() {
-    let mut rig = Rig::in_memory();
+    let mut harness = Harness::in_memory();
     let to = |target: Option<&'static str>| Command::Downgrade {
-        target: target.map(super::rig::bytes),
+        target: target.map(super::harness::bytes),
     };
     let before = |target: Option<&'static str>| Outcome::Downgrade {
-        before: target.map(super::rig::bytes),
+        before: target.map(super::harness::bytes),
     };
-    assert_eq!(rig.ok(to(None)), before(None));
-    assert_eq!(rig.ok(to(Some("3.5"))), before(None));
+    assert_eq!(harness.ok(to(None)), before(None));
+    assert_eq!(harness.ok(to(Some("3.5"))), before(None));
     assert_eq!(
-        rig.ok(to(Some("3.4"))),
+        harness.ok(to(Some("3.4"))),
         before(Some("3.5")),
         "and it stays so"
     );
-    rig.flush();
-    rig.crash();
+    harness.flush();
+    harness.crash();
     assert_eq!(
-        rig.reader().downgrade_target(),
-        Some(super::rig::bytes("3.5"))
+        harness.reader().downgrade_target(),
+        Some(super::harness::bytes("3.5"))
     );
-    assert_eq!(rig.ok(to(None)), before(Some("3.5")));
-    assert_eq!(rig.reader().downgrade_target(), None);
+    assert_eq!(harness.ok(to(None)), before(Some("3.5")));
+    assert_eq!(harness.reader().downgrade_target(), None);
 }
 
 #[test]
 fn the_cluster_keeps_notes_of_removals_and_successions() {
-    let mut rig = Rig::in_memory();
+    let mut harness = Harness::in_memory();
     let id = Some(MemberId::new(3));
     let removal = |name: &str, member| {
-        Command::Cluster(ClusterNote::Removal {
+        Command::Cluster(ClusterRecord::Removal {
             name: name.to_owned(),
             member,
         })
     };
-    rig.ok(removal("n3", id));
-    rig.ok(removal("n4", id));
-    rig.ok(removal("n4", None));
-    rig.ok(removal(&"n".repeat(100_000), id));
+    harness.ok(removal("n3", id));
+    harness.ok(removal("n4", id));
+    harness.ok(removal("n4", None));
+    harness.ok(removal(&"n".repeat(100_000), id));
     let succession = Succession {
         cluster: ClusterId::new(7),
         last: LogId {
@@ -230,12 +205,12 @@ fn the_cluster_keeps_notes_of_removals_and_successions() {
         time_ms: 1,
         name: "n1".to_owned(),
     };
-    rig.ok(Command::Cluster(ClusterNote::Succession(
+    harness.ok(Command::Cluster(ClusterRecord::Succession(
         succession.clone(),
     )));
-    rig.flush();
-    rig.crash();
-    let reader = rig.reader();
+    harness.flush();
+    harness.crash();
+    let reader = harness.reader();
     assert_eq!(
         ["n3", "n4", "n"].map(|name| reader.removed_member(name)),
         [id, None, None]
@@ -245,16 +220,16 @@ fn the_cluster_keeps_notes_of_removals_and_successions() {
 
 #[test]
 fn alarms_outlive_a_crash_with_and_without_a_flush() {
-    for mut rig in Rig::both() {
-        rig.ok(raise(full()));
-        rig.flush();
-        rig.ok(raise(corrupt()));
-        rig.crash();
-        assert_eq!(rig.reader().alarms().unwrap(), [full(), corrupt()]);
-        assert_eq!(rig.refused(put("a", "")), Rejection::Corrupt);
-        rig.ok(end(AlarmKind::Corrupt, TWO));
-        rig.flush();
-        rig.crash();
-        assert_eq!(rig.refused(put("a", "")), Rejection::NoSpace);
+    for mut harness in Harness::both() {
+        harness.ok(raise(full()));
+        harness.flush();
+        harness.ok(raise(corrupt()));
+        harness.crash();
+        assert_eq!(harness.reader().alarms().unwrap(), [full(), corrupt()]);
+        assert_eq!(harness.refused(put("a", "")), Rejection::Corrupt);
+        harness.ok(end(AlarmKind::Corrupt, TWO));
+        harness.flush();
+        harness.crash();
+        assert_eq!(harness.refused(put("a", "")), Rejection::NoSpace);
     }
 }

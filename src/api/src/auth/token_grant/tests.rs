@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use issuers::Withdrawal;
+use jwt::issuers::Withdrawal;
 use model::Rejection;
 
 use super::*;
@@ -16,6 +16,7 @@ fn issuer(namespaces: &[&str]) -> Settings {
         jwks_url: None,
         ca_file: None,
         plain_jwt: false,
+        raw_keys: true,
         namespaces: namespaces.iter().map(ToString::to_string).collect(),
     }
 }
@@ -25,7 +26,7 @@ fn token(scope: &str, coord: Option<&str>) -> AccessToken {
         issuer: "https://a".to_owned(),
         subject: "billing".to_owned(),
         scopes: scope.split(' ').map(str::to_owned).collect(),
-        places: coord.map(|coord| serde_json::from_str(coord).expect("places")),
+        key_scopes: coord.map(|coord| serde_json::from_str(coord).expect("places")),
         expires_at: SystemTime::now() + Duration::from_secs(60),
         withdrawal: Withdrawal::default(),
     }
@@ -47,7 +48,7 @@ fn may(token_grant: &TokenGrant, right: Right, key: &str) -> bool {
 }
 
 #[test]
-fn scopes_say_what_and_places_where() {
+fn scopes_say_what_and_prefixes_where() {
     let token_grant = token_grant(
         "locks:acquire elections:read openid",
         r#"[{"ns": "pay", "kinds": ["locks"], "prefix": "orders/"}, {"ns": "shop", "verbs": ["read"]}]"#,
@@ -178,7 +179,7 @@ fn each_verb_has_its_rights() {
 }
 
 #[test]
-fn the_scope_for_everything_ends_where_the_places_end() {
+fn the_scope_for_everything_ends_where_the_prefixes_end() {
     let unbounded = TokenGrant::of(token("cluster:admin", None), &issuer(&[])).expect("a grant");
     assert!(unbounded.identity.grant.expect("a grant").rights().is_all());
     let token_grant = token_grant(
@@ -237,42 +238,70 @@ fn an_issuer_gives_away_what_is_its_own() {
 }
 
 #[test]
-fn any_prefix_of_etcds_keys_has_to_be_one() {
-    let verbatim = token_grant(
-        "locks:acquire kv:write",
-        r#"[{"ns": "-", "prefix": "/my/app/"}]"#,
-    );
-    assert!(
-        may(&verbatim, Right::TakePart, "/my/app/lock/1f")
-            && may(&verbatim, Right::Write, "/my/app/x")
-    );
-    assert!(!may(&verbatim, Right::Read, "/my/"));
+fn a_raw_prefix_allows_its_keys_unless_it_is_empty() {
+    let raw = token_grant("locks:acquire kv:write", r#"[{"keys": "/my/app/"}]"#);
+    assert!(may(&raw, Right::TakePart, "/my/app/lock/1f") && may(&raw, Right::Write, "/my/app/x"));
+    assert!(!may(&raw, Right::Read, "/my/"));
     assert!(!may(
-        &token_grant("kv:write", r#"[{"ns": "-"}]"#),
+        &token_grant("kv:write", r#"[{"keys": ""}]"#),
         Right::Read,
         "/my/app/x"
     ));
 }
 
 #[test]
-fn a_prefix_of_etcds_keys_reaches_a_namespace_only_if_the_issuer_may_grant_such_prefixes() {
-    for (namespaces, reaches) in [(&["pay"][..], false), (&["pay", "-"], true)] {
-        let token = token("kv:write", Some(r#"[{"ns": "-", "prefix": "/shop"}]"#));
-        let token_grant = TokenGrant::of(token, &issuer(namespaces)).expect("a grant");
-        assert_eq!(
-            may(&token_grant, Right::Write, "/shop/kv/a"),
-            reaches,
-            "{namespaces:?}"
-        );
+fn a_raw_prefix_counts_only_if_the_issuer_has_raw_keys() {
+    for namespaces in [&[][..], &["pay"]] {
+        for raw_keys in [false, true] {
+            let issuer = Settings {
+                raw_keys,
+                ..issuer(namespaces)
+            };
+            let token = token(
+                "cluster:admin",
+                Some(r#"[{"keys": "/shop"}, {"ns": "pay"}]"#),
+            );
+            let grant = TokenGrant::of(token, &issuer).expect("a grant");
+            assert_eq!(may(&grant, Right::Write, "/shop/kv/a"), raw_keys);
+            assert!(!may(&grant, Right::Read, "/bank/kv/a"));
+            assert_eq!(grant.home.as_str(), "pay");
+        }
     }
 }
 
 #[test]
-fn a_prefix_of_etcds_keys_gives_no_right_to_sessions_and_notices() {
-    let verbatim = token_grant("locks:admin", r#"[{"ns": "-", "prefix": "/my/app/"}]"#);
+fn scopes_kinds_and_verbs_narrow_a_raw_prefix() {
+    for (scope, coord) in [
+        ("locks:read config:admin", r#"[{"keys": "a"}]"#),
+        (
+            "locks:read kv:write",
+            r#"[{"keys": "a", "kinds": ["locks"]}]"#,
+        ),
+        ("locks:admin", r#"[{"keys": "a", "verbs": ["read"]}]"#),
+    ] {
+        let grant = token_grant(scope, coord);
+        assert!(may(&grant, Right::Read, "a/1"), "{coord}");
+        for right in [Right::Write, Right::TakePart, Right::Edit] {
+            assert!(!may(&grant, right, "a/1"), "{coord} {right:?}");
+        }
+    }
+}
+
+#[test]
+fn a_dash_is_no_namespace() {
+    let token = token("kv:read", Some(r#"[{"ns": "-", "prefix": "a"}]"#));
+    assert_eq!(
+        TokenGrant::of(token, &issuer(&[])).err(),
+        Some(Refusal::Claims)
+    );
+}
+
+#[test]
+fn a_raw_prefix_gives_no_right_to_sessions_and_notices() {
+    let raw = token_grant("locks:admin", r#"[{"keys": "/my/app/"}]"#);
     for right in [Right::Read, Right::Write, Right::TakePart] {
         assert!(
-            !may(&verbatim, right, "/-/_sessions/1f") && !may(&verbatim, right, "/-/_notices/1f"),
+            !may(&raw, right, "/default/_sessions/1f") && !may(&raw, right, "/default/_notices/1f"),
             "{right:?}"
         );
     }
@@ -281,12 +310,14 @@ fn a_prefix_of_etcds_keys_gives_no_right_to_sessions_and_notices() {
 #[test]
 fn what_cannot_be_carried_is_refused() {
     assert!(TokenGrant::of(token("kv:read", Some(r#"[{"ns": "a/b"}]"#)), &issuer(&[])).is_err());
-    let places: Vec<String> = (0..200)
-        .map(|place| format!("{{\"ns\": \"{place:060}\", \"prefix\": \"{place:0100}\"}}"))
+    let key_scopes: Vec<String> = (0..200)
+        .map(|key_scope| {
+            format!("{{\"ns\": \"{key_scope:060}\", \"prefix\": \"{key_scope:0100}\"}}")
+        })
         .collect();
     assert!(
         TokenGrant::of(
-            token("sync:read", Some(&format!("[{}]", places.join(",")))),
+            token("sync:read", Some(&format!("[{}]", key_scopes.join(",")))),
             &issuer(&[])
         )
         .is_err()
@@ -335,12 +366,6 @@ fn the_subjects_of_one_issuer_with_the_same_namespaces_are_one_tenant() {
             r#"[{"ns": "other", "verbs": []}, {"ns": "shop"}]"#
         )
     );
-    let verbatim = [
-        r#"[{"ns": "-", "prefix": "x"}]"#,
-        r#"[{"ns": "-", "prefix": "y"}]"#,
-    ];
-    assert_ne!(
-        tenant("a", "one", verbatim[0]),
-        tenant("a", "one", verbatim[1])
-    );
+    let raw = [r#"[{"keys": "x"}]"#, r#"[{"keys": "y"}]"#];
+    assert_ne!(tenant("a", "one", raw[0]), tenant("a", "one", raw[1]));
 }

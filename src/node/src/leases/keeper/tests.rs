@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use model::{Grant, Identity, KeyValue, LeaseId, PutRequest, Right, RightSet};
+use testkit::Poller;
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep};
 
@@ -92,7 +93,7 @@ async fn a_claim_whose_wait_is_over_leaves_in_a_turn_of_its_user() {
         let handle = handle.clone();
         busy.spawn(async move {
             handle
-                .give_up_in_turn(String::new(), LeaseId::NONE, pending::<()>)
+                .give_up_with_permit(String::new(), LeaseId::NONE, pending::<()>)
                 .await
         });
     }
@@ -100,7 +101,7 @@ async fn a_claim_whose_wait_is_over_leaves_in_a_turn_of_its_user() {
     let lease = grant().await;
     let short = crate::ClaimRequest {
         wait: Duration::from_nanos(1),
-        keep_place: false,
+        keep_position: false,
         ..request(lease)
     };
     let waiting =
@@ -137,7 +138,7 @@ async fn the_session_of_a_closed_stream_ends_in_a_turn_of_its_user() {
         let handle = handle.clone();
         busy.spawn(async move {
             handle
-                .give_up_in_turn(String::new(), LeaseId::NONE, pending::<()>)
+                .give_up_with_permit(String::new(), LeaseId::NONE, pending::<()>)
                 .await
         });
     }
@@ -161,7 +162,7 @@ async fn the_session_of_a_closed_stream_ends_in_a_turn_of_its_user() {
     node.stop().await.unwrap();
 }
 
-/// The id changes its owner between the check of a request and the answer of the keeper.
+/// The id changes its owner between the check of a request and the response of the keeper.
 #[tokio::test]
 async fn a_request_reaches_no_lease_that_took_the_id_after_its_check() {
     let directory = tempfile::tempdir().unwrap();
@@ -170,11 +171,11 @@ async fn a_request_reaches_no_lease_that_took_the_id_after_its_check() {
     let leases = handle.leases();
     let keeper = handle.inner().keeper.clone();
     let id = LeaseId::new(7);
-    let ask = async |checked_at| {
-        let life = keeper.lives(vec![id], Some(checked_at)).await.unwrap()[0];
+    let request = async |checked_at| {
+        let lifetime = keeper.lifetimes(vec![id], Some(checked_at)).await.unwrap()[0];
         (
             keeper.keep_alive(id, Some(checked_at)).await.unwrap(),
-            life.map(|life| life.granted_ttl),
+            lifetime.map(|lifetime| lifetime.granted_ttl),
         )
     };
     leases.grant(Identity::default(), id, 100).await.unwrap();
@@ -193,76 +194,79 @@ async fn a_request_reaches_no_lease_that_took_the_id_after_its_check() {
         (
             leases.ttl_of_key(&kv),
             leases
-                .life_of_key(&kv)
+                .lifetime_of_key(&kv)
                 .await
                 .unwrap()
-                .map(|life| life.granted_ttl),
+                .map(|lifetime| lifetime.granted_ttl),
         )
     };
     let first = leases.applied();
     assert_eq!(
-        [ask(first).await, of_key().await],
+        [request(first).await, of_key().await],
         [(Some(100), Some(100)); 2]
     );
 
     leases.revoke(Identity::default(), id).await.unwrap();
     leases.grant(Identity::default(), id, 200).await.unwrap();
-    assert_eq!([ask(first).await, of_key().await], [(None, None); 2]);
-    assert_eq!(ask(leases.applied()).await, (Some(200), Some(200)));
+    assert_eq!([request(first).await, of_key().await], [(None, None); 2]);
+    assert_eq!(request(leases.applied()).await, (Some(200), Some(200)));
     drop(handle);
     node.stop().await.unwrap();
 }
 
 /// The estimate of these ends is short, so the state machine refuses their first proposals.
 #[tokio::test]
-async fn a_lease_whose_end_needs_a_turn_expires_and_can_be_revoked() {
+async fn a_lease_whose_end_needs_a_turn_expires() {
     let directory = tempfile::tempdir().unwrap();
     let node = testing::start(directory.path().join("a")).await;
     let handle = node.handle();
     let root = Identity::default;
-    let put = async |name: &str, bytes, lease| {
-        let key = format!("/a/priority-elections/e/{name}").into();
-        let value = vec![0; bytes].into();
-        handle
-            .put(
-                root(),
-                PutRequest {
-                    key,
-                    value,
-                    lease,
-                    ..PutRequest::default()
-                },
-            )
-            .await
-            .unwrap();
+    let put = async |key: String, value: Vec<u8>, lease| {
+        let put = PutRequest {
+            key: key.into(),
+            value: value.into(),
+            lease,
+            ..PutRequest::default()
+        };
+        handle.put(root(), put).await.unwrap();
     };
-    for name in ["candidates/x", "candidates/y", "candidates/z"] {
-        put(name, 1_000_000, LeaseId::NONE).await;
-    }
-    let leader = async || {
-        let lease = handle
+    let claimant = async || {
+        let (_, lease, _) = handle
             .leases()
             .grant(root(), LeaseId::NONE, 3600)
             .await
-            .unwrap()
-            .1;
-        put("leader", 0, lease).await;
+            .unwrap();
+        let id = lease.get();
+        let record = r#"{"lock_delay":{"seconds":15,"locks":"/a/locks/"}}"#;
+        put(format!("/a/_sessions/{id:x}"), record.into(), lease).await;
+        put(format!("/a/locks/l/{id:x}"), Vec::new(), lease).await;
         lease
     };
-    let lease = leader().await;
+    for name in ["x", "y", "z"] {
+        put(
+            format!("/a/locks/l/{name}"),
+            vec![0; 1_000_000],
+            LeaseId::NONE,
+        )
+        .await;
+    }
+    let expire = model::Command::LeaseExpire {
+        id: claimant().await,
+        stay: handle.leases().new_id(),
+        owner: String::new(),
+    };
     let before = handle.leases().applied();
-    handle.leases().revoke(root(), lease).await.unwrap();
+    handle.propose(Identity::cluster(), expire).await.unwrap();
     assert!(
         handle.leases().applied().get() >= before.get() + 2,
         "two proposals"
     );
 
-    let lease = leader().await;
+    let lease = claimant().await;
     handle.leases().change_ttl(root(), lease, 1).await.unwrap();
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let poller = Poller::start();
     while handle.leases().exists(lease) {
-        assert!(Instant::now() < deadline, "the lease shall expire");
-        sleep(Duration::from_millis(5)).await;
+        poller.wait("the lease shall expire").await;
     }
     drop(handle);
     node.stop().await.unwrap();
@@ -274,7 +278,7 @@ async fn the_leases_of_all_subjects_of_a_tenant_share_its_turns() {
     let node = testing::start(directory.path().join("a")).await;
     let handle = node.handle();
     testing::enable_auth(&handle).await;
-    let line = async |subject: &str, prefix: &'static str, namespace| {
+    let wait_queue = async |subject: &str, prefix: &'static str, namespace| {
         let grant = Grant::new(vec![(RightSet::of(&[Right::Write]), prefix.into())]).unwrap();
         let identity = Identity::of_subject(
             subject.to_owned(),
@@ -288,9 +292,9 @@ async fn the_leases_of_all_subjects_of_a_tenant_share_its_turns() {
             .1;
         super::tenants(&handle.context().reader)(lease)
     };
-    let first = line("ann", "/a/", "a").await;
-    assert_eq!(first, line("bob", "/a/locks/", "a").await);
-    assert_ne!(first, line("ann", "/b/", "b").await);
+    let first = wait_queue("ann", "/a/", "a").await;
+    assert_eq!(first, wait_queue("bob", "/a/locks/", "a").await);
+    assert_ne!(first, wait_queue("ann", "/b/", "b").await);
     drop(handle);
     node.stop().await.unwrap();
 }
