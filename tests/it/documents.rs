@@ -65,9 +65,9 @@ const VARIABLES_OF_OTHERS: &[&str] = &[
 
 #[test]
 fn every_flag_and_variable_that_is_told_of_is_there() {
-    let flags = words(&said(&["completion", "bash"]), is_flag);
+    let flags = words(&output(&["completion", "bash"]), is_flag);
     let variables = words(
-        &(said(&["--help"]) + &said(&["lock", "--help"])),
+        &(output(&["--help"]) + &output(&["lock", "--help"])),
         is_variable,
     );
     assert!(
@@ -178,7 +178,7 @@ fn headings(file: &Path) -> BTreeSet<String> {
 }
 
 /// Returns the output of the program.
-fn said(arguments: &[&str]) -> String {
+fn output(arguments: &[&str]) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_quorate"))
         .args(arguments)
         .output()
@@ -216,9 +216,10 @@ fn files() -> Vec<PathBuf> {
             let path = entry.expect("an entry").path();
             let makes_release = folder.ends_with("deploy")
                 && path.extension().is_some_and(|extension| extension == "sh");
+            let is_picture = path.extension().is_some_and(|extension| extension == "png");
             if path.is_dir() {
                 folders.push(path);
-            } else if !makes_release {
+            } else if !makes_release && !is_picture {
                 files.push(path);
             }
         }

@@ -1,9 +1,10 @@
 //! Sends damaged requests to a running member, over REST, the JSON gateway and gRPC. The member
 //! must answer with an error of the client, or close the connection, and continue. Tests without a
-//! member are in `fuzz/tests/`.
+//! member are in `src/node/tests/decoders.rs`.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use prost::Message;
@@ -13,12 +14,14 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, SnapshotRequest, TxnRequest,
 };
+use testkit::{Edits, TIMEOUT};
 use tokio::runtime::Runtime;
 
 use crate::server::{Server, fresh};
 
-/// Timeout of a member's answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Longest time that a client waits for a response before it closes its side. The member drops a
+/// request when it sees the close, so without this delay the tests would check almost no response.
+const CLOSE_DELAY: Duration = Duration::from_millis(20);
 
 /// Runs `with` on a member. Afterwards the member must be healthy and must not have panicked.
 fn with_member(with: impl FnOnce(&Server, &Runtime)) {
@@ -26,14 +29,14 @@ fn with_member(with: impl FnOnce(&Server, &Runtime)) {
     let (_directory, data) = fresh();
     let server = Server::start(&data, &["--max-request-bytes", "65536"]);
     with(&server, &runtime);
-    // If the client closes its side, the member may send no answer.
+    // If the client closes its side, the member may send no response.
     let health = converse(
         &server.url,
         b"GET /health HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n",
         Ending::Waits,
     );
     assert_eq!(status(&health), 200);
-    assert!(!server.said().contains("panicked"), "{}", server.said());
+    assert!(!server.output().contains("panicked"), "{}", server.output());
     runtime.block_on(server.terminate());
 }
 
@@ -54,29 +57,33 @@ fn exchange(url: &str, request: &[u8]) -> Vec<u8> {
 fn converse(url: &str, request: &[u8], ending: Ending) -> Vec<u8> {
     let mut connection =
         TcpStream::connect(url.trim_start_matches("http://")).expect("the member listens");
-    connection
-        .set_read_timeout(Some(PATIENCE))
-        .expect("a timeout");
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // The member may close the connection before it has read the whole request.
     if connection.write_all(request).is_ok() {
         if ending == Ending::EndsItsSide {
+            connection
+                .set_read_timeout(Some(CLOSE_DELAY))
+                .expect("a timeout");
+            let _ = connection.peek(&mut [0]);
             let _ = connection.shutdown(std::net::Shutdown::Write);
         }
-        if let Err(error) = connection.read_to_end(&mut answer) {
+        connection
+            .set_read_timeout(Some(TIMEOUT))
+            .expect("a timeout");
+        if let Err(error) = connection.read_to_end(&mut response) {
             assert_ne!(
                 error.kind(),
                 std::io::ErrorKind::WouldBlock,
-                "no answer within {PATIENCE:?}"
+                "no response within {TIMEOUT:?}"
             );
         }
     }
-    answer
+    response
 }
 
-/// Returns the status of an answer, or 0 if the connection closed without one.
-fn status(answer: &[u8]) -> u16 {
-    let line = answer
+/// Returns the status of a response, or 0 if the connection closed without one.
+fn status(response: &[u8]) -> u16 {
+    let line = response
         .split(|byte| *byte == b'\r')
         .next()
         .unwrap_or_default();
@@ -86,37 +93,19 @@ fn status(answer: &[u8]) -> u16 {
         .unwrap_or(0)
 }
 
-/// Returns an answer without values that differ each time. Fails if it is an internal error of the
-/// member.
-fn judge(answer: &[u8]) -> String {
-    let status = status(answer);
+/// Sends a request over HTTP, and checks the response. Repeats a request once after a timeout,
+/// because the disk may have been busy.
+fn send_request(url: &str, input: &[u8]) {
+    let mut response = exchange(url, input);
+    if status(&response) == 504 {
+        response = exchange(url, input);
+    }
+    let status = status(&response);
     assert!(
         status < 500 || status == 503,
         "{}",
-        String::from_utf8_lossy(answer)
+        String::from_utf8_lossy(&response)
     );
-    let text = String::from_utf8_lossy(answer);
-    let detail = text
-        .split("\"detail\":")
-        .nth(1)
-        .or_else(|| text.split("\"message\":").nth(1))
-        .unwrap_or_default();
-    format!(
-        "{} {}",
-        ["none", "1", "2", "3", "4", "5"][usize::from(status / 100).min(5)],
-        detail.chars().take(60).collect::<String>()
-    )
-}
-
-/// Sends a request over HTTP, and checks the answer. Repeats a request once after a timeout,
-/// because the disk may have been busy.
-fn ask(url: &str, input: &[u8]) -> String {
-    let answer = exchange(url, input);
-    judge(&if status(&answer) == 504 {
-        exchange(url, input)
-    } else {
-        answer
-    })
 }
 
 fn http(method: &str, target: &str, body: &str) -> Vec<u8> {
@@ -136,7 +125,7 @@ fn requests_of_the_recipes_fuzzed() {
         http(
             "POST",
             "/v1/locks/a/claims",
-            r#"{"ttl":"2s","keep_place":false,"wait":0.5,"max_waiting":3,"meta":{"a":[1,2]}}"#,
+            r#"{"ttl":"2s","keep_position":false,"wait":0.5,"max_waiting":3,"meta":{"a":[1,2]}}"#,
         ),
         http("GET", "/v1/ns/n/locks/a%2Fb?limit=2", ""),
         http("GET", "/v1/ns/n/resources?kind=locks,kv&match=a&limit=2&page_token=AAAA", ""),
@@ -150,9 +139,11 @@ fn requests_of_the_recipes_fuzzed() {
             .to_vec(),
     ];
     with_member(|server, _| {
-        fuzz::run("requests of the recipes", good, |input| {
-            ask(&server.url, input)
-        })
+        bolero::check!()
+            .with_generator(Edits::of(good))
+            .for_each(|input| {
+                send_request(&server.url, input);
+            });
     });
 }
 
@@ -177,9 +168,11 @@ fn requests_of_the_gateway_fuzzed() {
         http("POST", "/v3/lease/grant", r#"{"TTL":"10","ID":"0"}"#),
     ];
     with_member(|server, _| {
-        fuzz::run("requests of the gateway", good, |input| {
-            ask(&server.url, input)
-        })
+        bolero::check!()
+            .with_generator(Edits::of(good))
+            .for_each(|input| {
+                send_request(&server.url, input);
+            });
     });
 }
 
@@ -217,26 +210,19 @@ fn requests_over_grpc_fuzzed() {
         failure: vec![operation(Request::RequestRange(range))],
     };
     with_member(|server, runtime| {
-        let kv = runtime.block_on(server.kv());
-        fuzz::run(
-            "requests over gRPC",
-            vec![transaction.encode_to_vec()],
-            |input| {
-                let Ok(request) = TxnRequest::decode(input) else {
-                    return "not a message".to_owned();
-                };
-                match runtime.block_on(kv.clone().txn(request)) {
-                    Ok(answer) => format!("{:?}", answer.into_inner().succeeded),
-                    Err(status) => {
-                        assert!(
-                            !matches!(status.code(), tonic::Code::Internal | tonic::Code::Unknown),
-                            "{status}"
-                        );
-                        format!("{:?} {}", status.code(), status.message())
-                    }
+        let kv = AssertUnwindSafe(runtime.block_on(server.kv()));
+        bolero::check!()
+            .with_generator(Edits::of([transaction.encode_to_vec()]))
+            .for_each(|input| {
+                if let Ok(request) = TxnRequest::decode(&input[..])
+                    && let Err(status) = runtime.block_on(kv.clone().txn(request))
+                {
+                    assert!(
+                        !matches!(status.code(), tonic::Code::Internal | tonic::Code::Unknown),
+                        "{status}"
+                    );
                 }
-            },
-        );
+            });
     });
 }
 
@@ -264,15 +250,11 @@ fn saved_snapshots_fuzzed() {
         });
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("saved");
-        fuzz::run("saved snapshots", vec![saved], |input| {
-            std::fs::write(&file, input).expect("a file");
-            node::inspect(&file).map_or_else(
-                |error| {
-                    std::error::Error::source(&error)
-                        .map_or_else(|| error.to_string(), ToString::to_string)
-                },
-                |status| format!("{status:?}"),
-            )
-        });
+        bolero::check!()
+            .with_generator(Edits::of([saved]))
+            .for_each(|input| {
+                std::fs::write(&file, &input[..]).expect("a file");
+                let _ = node::inspect(&file);
+            });
     });
 }

@@ -19,14 +19,14 @@ use proto::etcdserverpb::{
     TxnRequest, WatchCreateRequest, WatchRequest, request_op, watch_request,
 };
 use proto::mvccpb::{Event, KeyValue, event::EventType};
+use testkit::Rng;
 use tokio::sync::watch as latest;
 use tonic::Code;
 
-use crate::rng::Rng;
 use crate::server::{Server, fresh};
 
 /// Time limit for the writes of one cycle. It is far longer than necessary.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 const WRITERS: usize = 8;
 const KEYS_PER_WRITER: usize = 4;
@@ -79,7 +79,7 @@ async fn kill_among_snapshots_loses_no_acknowledged_write() {
 
 async fn kill_again_and_again(seed: u64, snapshot_count: &str) {
     let (_folder, data) = fresh();
-    let mut rng = Rng(seed);
+    let mut rng = Rng::new(seed);
     let mut notes = Notes::default();
     let mut serial = 0;
     for cycle in 0..cycles() {
@@ -94,19 +94,19 @@ async fn kill_again_and_again(seed: u64, snapshot_count: &str) {
                 kv,
                 writer,
                 serial,
-                Rng(seed),
+                Rng::new(seed),
                 done.clone(),
             )));
         }
         let enough = 20 + usize::try_from(rng.below(200)).expect("a small number");
         let mut progress = done.subscribe();
         let reached = progress.wait_for(|written| *written >= enough);
-        tokio::time::timeout(PATIENCE, reached)
+        tokio::time::timeout(TIMEOUT, reached)
             .await
             .unwrap_or_else(|_| {
                 panic!(
-                    "cycle {cycle}: no {enough} writes in {PATIENCE:?}; the member said: {}",
-                    server.said()
+                    "cycle {cycle}: no {enough} writes in {TIMEOUT:?}; the member said: {}",
+                    server.output()
                 )
             })
             .expect("writers run");

@@ -10,17 +10,15 @@ use etcd_client::request::{
     create_revision_is, delete, get, get_prefix, put, then_put, then_range, txn, watch_prefix,
 };
 use etcd_client::{Client, Config, Error, Session};
+use testkit::TIMEOUT;
 use tokio::time::timeout;
 
 use crate::cluster::members::Cluster;
 use crate::server::{Server, fresh};
 
-/// Timeout of every operation. It is far longer than necessary.
-const PATIENCE: Duration = Duration::from_secs(30);
-
 fn client_of(server: &Server) -> Client {
     Client::new(Config {
-        request_timeout: PATIENCE,
+        request_timeout: TIMEOUT,
         ..Config::at([server.url.clone()])
     })
     .expect("a client")
@@ -71,7 +69,7 @@ async fn keys_transactions_leases_and_snapshots() {
         .expect("a lease that is kept alive");
     for _ in 0..3 {
         assert_eq!(
-            timeout(PATIENCE, alive.next())
+            timeout(TIMEOUT, alive.next())
                 .await
                 .expect("in time")
                 .expect("a renewal")
@@ -82,7 +80,7 @@ async fn keys_transactions_leases_and_snapshots() {
     assert_eq!(client.leases().await.expect("a list").leases.len(), 1);
     client.lease_revoke(lease).await.expect("an end");
     assert_eq!(
-        timeout(PATIENCE, alive.lost()).await.expect("in time"),
+        timeout(TIMEOUT, alive.lost()).await.expect("in time"),
         Error::LeaseExpired
     );
     let gone = LeaseTimeToLiveRequest {
@@ -93,7 +91,7 @@ async fn keys_transactions_leases_and_snapshots() {
         client
             .lease_time_to_live(gone)
             .await
-            .expect("an answer")
+            .expect("a response")
             .ttl,
         -1
     );
@@ -151,7 +149,7 @@ async fn a_namespace_hides_all_other_keys() {
             .collect::<Vec<_>>(),
         ["k"]
     );
-    let seen = timeout(PATIENCE, changes.next())
+    let seen = timeout(TIMEOUT, changes.next())
         .await
         .expect("in time")
         .expect("a change");
@@ -197,7 +195,7 @@ async fn a_watch_of_what_was_compacted_says_so() {
         compact_revision: 4,
     };
     assert_eq!(
-        timeout(PATIENCE, watcher.next()).await.expect("in time"),
+        timeout(TIMEOUT, watcher.next()).await.expect("in time"),
         Err(compacted.clone())
     );
     assert_eq!(
@@ -224,7 +222,7 @@ async fn what_comes_in_fragments_is_one_response() {
             .map(|key| then_put(put(format!("k{key}"), value.repeat(100_000))))
             .collect();
         client.txn(txn([], puts, [])).await.expect("a write");
-        let seen = timeout(PATIENCE, changes.next())
+        let seen = timeout(TIMEOUT, changes.next())
             .await
             .expect("in time")
             .expect("a change");
@@ -254,7 +252,7 @@ async fn claims_are_held_one_after_the_other() {
         async move { queued.wait().await }
     });
     held.leave().await.expect("an end");
-    timeout(PATIENCE, waiting)
+    timeout(TIMEOUT, waiting)
         .await
         .expect("in time")
         .expect("no panic")
@@ -272,7 +270,7 @@ async fn a_member_that_is_killed_is_not_missed() {
     let mut cluster = Cluster::start(3, 0, &[]).await;
     let endpoints = cluster.client_urls();
     let client = Client::new(Config {
-        request_timeout: PATIENCE,
+        request_timeout: TIMEOUT,
         ..Config::at(endpoints)
     })
     .expect("a client");
@@ -310,7 +308,7 @@ async fn a_member_that_is_killed_is_not_missed() {
     }
     let mut seen = Vec::new();
     while seen.len() < written.len() {
-        let response = timeout(PATIENCE, changes.next())
+        let response = timeout(TIMEOUT, changes.next())
             .await
             .expect("in time")
             .expect("the watch goes on");

@@ -6,15 +6,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use rcgen::KeyPair;
+use testkit::{RSA_KEY, free_port, self_signed};
 
-use crate::certificates::self_signed;
-use crate::ports::free_port;
 use crate::server::{Server, command, fresh};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
-
-/// An RSA key that signs the tokens of users.
-const TOKEN_KEY: &str = include_str!("../../src/issuers/src/tests/rsa.pem");
 
 /// Moves the settings to loopback, to free ports, and below `folder`.
 fn localised(text: &str, folder: &Path) -> String {
@@ -40,7 +36,7 @@ fn localised(text: &str, folder: &Path) -> String {
 
 /// Creates each certificate and key that the settings name.
 fn write_files(text: &str, (certificate, key): &(String, String)) {
-    let public_key = KeyPair::from_pem(TOKEN_KEY)
+    let public_key = KeyPair::from_pem(RSA_KEY)
         .expect("an RSA key")
         .public_key_pem();
     for path in text
@@ -54,7 +50,7 @@ fn write_files(text: &str, (certificate, key): &(String, String)) {
             .expect("a name");
         let content = match path.extension().and_then(|extension| extension.to_str()) {
             Some("pub") => &public_key,
-            Some(_) if name.starts_with("jwt") => TOKEN_KEY,
+            Some(_) if name.starts_with("jwt") => RSA_KEY,
             Some(_) if name.contains("key") => key,
             Some("crt" | "pem") => certificate,
             Some(_) | None => continue,
@@ -65,7 +61,7 @@ fn write_files(text: &str, (certificate, key): &(String, String)) {
 }
 
 /// The settings of the first start: the member founds a cluster without the other members.
-fn as_founder(text: &str) -> String {
+fn as_initial_member(text: &str) -> String {
     let without_others = |line: &str| {
         line.split(',')
             .filter(|part| !part.contains("127.0.0.12") && !part.contains("127.0.0.13"))
@@ -112,7 +108,7 @@ fn assert_takes_a_put(server: &Server, tls: &[String]) {
         String::from_utf8_lossy(&put.stdout),
         "OK\n",
         "{put:?}\n{}",
-        server.said()
+        server.output()
     );
 }
 
@@ -134,15 +130,15 @@ async fn a_member_starts_with_the_settings_of_each_project() {
         let text =
             fs::read_to_string(if yaml.exists() { &yaml } else { &project }).expect("a file");
         let text = localised(&text, folder.path());
-        let place = folder.path().display();
+        let location = folder.path().display();
         let tls = [
             ("cacert", "client.crt"),
             ("cert", "client.crt"),
             ("key", "client.key"),
         ];
-        let tls = tls.map(|(flag, name)| format!("--{flag}={place}/{name}"));
+        let tls = tls.map(|(flag, name)| format!("--{flag}={location}/{name}"));
         write_files(&format!("{text}\n{}", tls.join("\n")), &self_signed("etcd"));
-        start(&as_founder(&text), yaml.exists(), folder.path())
+        start(&as_initial_member(&text), yaml.exists(), folder.path())
             .terminate()
             .await;
         assert_takes_a_put(&start(&text, yaml.exists(), folder.path()), &tls);

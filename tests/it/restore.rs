@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{PutRequest, RangeRequest, SnapshotRequest};
+use testkit::free_port;
 
-use crate::ports::free_port;
 use crate::server::{Server, fresh};
 
 /// First revision after the restore of a backup at revision 4. Clients have seen none of the
@@ -15,7 +15,7 @@ use crate::server::{Server, fresh};
 const RESTORED: i64 = 1_000_000_004;
 
 /// Time limit for the members to have the same data. It is far longer than necessary.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn save(server: &Server, file: &Path) {
     let mut maintenance = MaintenanceClient::new(server.channel().await);
@@ -42,9 +42,9 @@ fn snapshot(words: &[&str]) -> Output {
 fn refusal(words: &[&str]) -> String {
     let output = snapshot(words);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(said.lines().count(), 1, "{said}");
-    said
+    let output = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.lines().count(), 1, "{output}");
+    output
 }
 
 async fn read(server: &Server, key: &str) -> (i64, Vec<String>) {
@@ -60,7 +60,7 @@ async fn read(server: &Server, key: &str) -> (i64, Vec<String>) {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     };
-    let read = tokio::time::timeout(PATIENCE, read())
+    let read = tokio::time::timeout(TIMEOUT, read())
         .await
         .expect("a read in time");
     let values = read
@@ -89,10 +89,12 @@ async fn three_members_are_restored_from_one_file() {
     drop(server);
 
     let status = snapshot(&["status", name]);
-    let said = String::from_utf8_lossy(&status.stdout).into_owned();
+    let output = String::from_utf8_lossy(&status.stdout).into_owned();
     assert!(
-        status.status.success() && said.contains("revision  4\n") && said.contains("keys      1\n"),
-        "{said}"
+        status.status.success()
+            && output.contains("revision  4\n")
+            && output.contains("keys      1\n"),
+        "{output}"
     );
     // Scripts for etcd call it by this name.
     let etcdctl = folder.path().join("etcdctl");
@@ -100,8 +102,8 @@ async fn three_members_are_restored_from_one_file() {
     let status = Command::new(&etcdctl)
         .args(["--endpoints=x", "snapshot", "status", name, "-w", "json"])
         .output();
-    let said = String::from_utf8_lossy(&status.expect("the binary runs").stdout).into_owned();
-    assert!(said.contains(r#""revision":4,"totalKey":1,"#), "{said}");
+    let output = String::from_utf8_lossy(&status.expect("the binary runs").stdout).into_owned();
+    assert!(output.contains(r#""revision":4,"totalKey":1,"#), "{output}");
     let table =
         String::from_utf8_lossy(&snapshot(&["status", name, "-w", "table"]).stdout).into_owned();
     assert!(
@@ -130,17 +132,17 @@ async fn three_members_are_restored_from_one_file() {
         if member == "c" {
             identity.extend(["--wal-dir", wal.to_str().expect("text")]);
         }
-        let place = [
+        let location = [
             "restore",
             name,
             "--skip-hash-check",
             "--data-dir",
             data.to_str().expect("text"),
         ];
-        let restored = snapshot(&[&place[..], &identity].concat());
-        let said = String::from_utf8_lossy(&restored.stdout);
+        let restored = snapshot(&[&location[..], &identity].concat());
+        let output = String::from_utf8_lossy(&restored.stdout);
         assert!(
-            restored.status.success() && said.contains(&format!("at revision {RESTORED} ")),
+            restored.status.success() && output.contains(&format!("at revision {RESTORED} ")),
             "{restored:?}"
         );
         assert_eq!(wal.exists(), member == "c");
@@ -183,7 +185,7 @@ async fn three_members_are_restored_from_one_file() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_restored_is_said_in_one_line() {
+async fn what_cannot_be_restored_is_reported_in_one_line() {
     let (folder, data) = fresh();
     let file = folder.path().join("saved");
     let name = file.to_str().expect("a path that is text");
@@ -196,12 +198,12 @@ async fn what_cannot_be_restored_is_said_in_one_line() {
             .contains("exists and is not empty: a restore makes a new directory")
     );
     let after = folder.path().join("after");
-    let place = ["restore", name, "--data-dir", after.to_str().expect("text")];
-    let not_compacted = [&place[..], &["--bump-revision=0", "--mark-compacted"]].concat();
+    let location = ["restore", name, "--data-dir", after.to_str().expect("text")];
+    let not_compacted = [&location[..], &["--bump-revision=0", "--mark-compacted"]].concat();
     assert!(refusal(&not_compacted).contains("--mark-compacted needs a --bump-revision above 0"));
     let content = std::fs::read(&file).expect("a file");
     std::fs::write(&file, &content[..content.len() / 2]).expect("a file");
-    assert!(refusal(&place).contains("it is cut off"));
+    assert!(refusal(&location).contains("it is cut off"));
     assert!(refusal(&["status", name]).contains("it is cut off"));
     assert!(!after.exists());
 }

@@ -2,12 +2,10 @@
 //! log level again after SIGHUP.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
+
+use testkit::Poller;
 
 use crate::server::{Server, command, fresh, refused};
-
-/// Time limit for the effect of a signal.
-const PATIENCE: Duration = Duration::from_secs(10);
 
 #[test]
 fn the_log_level_follows_the_file_at_a_hang_up() {
@@ -20,22 +18,20 @@ fn the_log_level_follows_the_file_at_a_hang_up() {
     .expect("written");
     let server = Server::start(&data, &["--config-file", file.to_str().expect("text")]);
     assert!(
-        !server.said().contains("ready to serve"),
+        !server.output().contains("ready to serve"),
         "the log must have errors only: {}",
-        server.said()
+        server.output()
     );
     std::fs::write(&file, "name: from-file\nlog-level: info\n").expect("written");
     server.hang_up();
-    let begun = Instant::now();
-    while !server.said().contains("settings reloaded") {
-        assert!(
-            begun.elapsed() < PATIENCE,
+    let poller = Poller::start();
+    while !server.output().contains("settings reloaded") {
+        poller.wait_blocking(&format!(
             "the member did not read its settings again: {}",
-            server.said()
-        );
-        std::thread::sleep(Duration::from_millis(20));
+            server.output()
+        ));
     }
-    let log = server.said();
+    let log = server.output();
     let line = log
         .lines()
         .find(|line| line.contains("settings reloaded"))
@@ -52,7 +48,7 @@ fn the_log_level_follows_the_file_at_a_hang_up() {
 }
 
 #[test]
-fn what_is_no_setting_is_refused_and_what_has_no_effect_is_said() {
+fn what_is_no_setting_is_refused_and_what_has_no_effect_is_reported() {
     let (folder, data) = fresh();
     let file = folder.path().join("quorate.yaml");
     for (text, reason) in [
@@ -68,8 +64,11 @@ fn what_is_no_setting_is_refused_and_what_has_no_effect_is_said() {
         ("[]", "not a mapping"),
     ] {
         std::fs::write(&file, text).expect("written");
-        let (code, said) = refused(&data, &["--config-file", file.to_str().expect("text")]);
-        assert!(code != Some(0) && said.contains(reason), "{text}: {said}");
+        let (code, output) = refused(&data, &["--config-file", file.to_str().expect("text")]);
+        assert!(
+            code != Some(0) && output.contains(reason),
+            "{text}: {output}"
+        );
     }
     std::fs::write(&file, "name: a\nmax-wals: 5\nno-such-setting: 1\n").expect("written");
     let socket = format!("unix://{}", folder.path().join("socket").display());
@@ -103,9 +102,9 @@ fn what_is_no_setting_is_refused_and_what_has_no_effect_is_said() {
         "no-such-setting has no effect",
     ] {
         assert!(
-            server.said().contains(warning),
+            server.output().contains(warning),
             "{warning}: {}",
-            server.said()
+            server.output()
         );
     }
     let put = Command::new(env!("CARGO_BIN_EXE_quorate"))
@@ -126,19 +125,14 @@ fn the_audit_log_is_a_file_that_is_opened_anew_at_a_hang_up() {
     let server = Server::start(&data, &["--audit-log", path.to_str().expect("text")]);
     std::fs::rename(&path, &moved).expect("the file is there from the start");
     server.hang_up();
-    let begun = Instant::now();
+    let poller = Poller::start();
     while !path.exists() {
-        assert!(
-            begun.elapsed() < PATIENCE,
-            "no new file was made: {}",
-            server.said()
-        );
-        std::thread::sleep(Duration::from_millis(20));
+        poller.wait_blocking(&format!("no new file was made: {}", server.output()));
     }
     drop(server);
-    let (code, said) = refused(&data, &["--audit-log", "/no/such/folder/audit.log"]);
+    let (code, output) = refused(&data, &["--audit-log", "/no/such/folder/audit.log"]);
     assert!(
-        code != Some(0) && said.contains("--audit-log: cannot write /no/such/folder/audit.log"),
-        "{said}"
+        code != Some(0) && output.contains("--audit-log: cannot write /no/such/folder/audit.log"),
+        "{output}"
     );
 }

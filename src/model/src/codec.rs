@@ -138,7 +138,7 @@ impl Proposal {
     /// remaining time of leases, or grants a token. Only members create these commands. Nothing is
     /// decoded.
     #[must_use]
-    pub fn is_vital(encoded: &[u8]) -> bool {
+    pub fn is_critical(encoded: &[u8]) -> bool {
         matches!(
             command_of(encoded),
             Some([LEASE_CHECKPOINT, ..] | [AUTH, GRANT_TOKEN, ..])
@@ -194,7 +194,7 @@ wire! { Command:
     21 target: downgrade => Downgrade { target },
     22 change => SetQuota(change),
     23 note => Cluster(note),
-    24 level => RaiseLevel(level),
+    24 cluster_version => RaiseClusterVersion(cluster_version),
 }
 
 wire!(LeaseCheckpoint { id, remaining });
@@ -337,7 +337,7 @@ impl Wire for Operand {
             2 => i64::get(from).map(Self::Mod),
             3 => Bytes::get(from).map(Self::Value),
             4 => i64::get(from).map(Self::Lease),
-            255 => i64::get(from).map(|_| Self::Unknown),
+            255 if i64::get(from)? == 0 => Ok(Self::Unknown),
             _ => Err(CodecError::new("unknown operand")),
         }
     }

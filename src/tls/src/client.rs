@@ -14,7 +14,7 @@ use tokio_rustls::rustls::{self, ClientConfig, InconsistentKeys};
 
 use crate::TlsError;
 use crate::error::unusable_pair;
-use crate::files::{authorities_of_machine, certificates, private_key, roots, usable_roots};
+use crate::files::{certificates, private_key, roots, system_ca_certificates, usable_roots};
 use crate::policy::Policy;
 use crate::reloading::Reloading;
 use crate::trust_store::key_of_v1;
@@ -25,7 +25,7 @@ use crate::verifiers::Servers;
 pub enum Trust {
     /// Servers with a certificate of the authorities in a file (PEM). The certificate must contain
     /// the called name.
-    Authorities(PathBuf),
+    CaCertificates(PathBuf),
     /// Servers with a certificate of an authority that this machine trusts. The certificate must
     /// contain the called name.
     Machine,
@@ -65,13 +65,18 @@ impl Connector {
             files.extend([cert.clone(), key.clone()]);
         }
         match &client.trust {
-            Trust::Authorities(path) => files.push(path.clone()),
-            Trust::Machine => files.push(authorities_of_machine()?),
+            Trust::CaCertificates(path) => files.push(path.clone()),
+            Trust::Machine => files.push(system_ca_certificates()?),
             Trust::AnyServer => {}
         }
         Ok(Self {
             config: Reloading::new(files, move || client.config())?,
         })
+    }
+
+    /// Returns the rustls settings from the current files, for a library that connects by itself.
+    pub async fn config(&self) -> ClientConfig {
+        Arc::unwrap_or_clone(self.config.current().await)
     }
 
     /// Performs the client's part of a handshake with `name`.
@@ -97,8 +102,8 @@ impl Client {
             .with_protocol_versions(&self.policy.versions())
             .map_err(|error| TlsError::Policy(error.to_string()))?;
         let trusted = match &self.trust {
-            Trust::Authorities(path) => Some(roots(path)?),
-            Trust::Machine => Some(usable_roots(&authorities_of_machine()?)?),
+            Trust::CaCertificates(path) => Some(roots(path)?),
+            Trust::Machine => Some(usable_roots(&system_ca_certificates()?)?),
             Trust::AnyServer => None,
         };
         let builder = builder

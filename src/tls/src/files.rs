@@ -34,7 +34,7 @@ pub(crate) fn roots(path: &Path) -> Result<TrustStore, TlsError> {
 }
 
 /// Files with the authorities that a machine trusts, by distribution.
-const AUTHORITIES: [&str; 4] = [
+const CA_CERTIFICATES: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
     "/etc/ssl/ca-bundle.pem",
@@ -43,18 +43,18 @@ const AUTHORITIES: [&str; 4] = [
 
 /// Returns the file with the authorities that this machine trusts: the one in `SSL_CERT_FILE`, or
 /// the one of the distribution.
-pub(crate) fn authorities_of_machine() -> Result<PathBuf, TlsError> {
+pub(crate) fn system_ca_certificates() -> Result<PathBuf, TlsError> {
     if let Some(path) = std::env::var_os("SSL_CERT_FILE") {
         return Ok(path.into());
     }
-    let found = AUTHORITIES
+    let found = CA_CERTIFICATES
         .into_iter()
         .map(Path::new)
         .find(|path| path.exists());
     let missing = || {
         unusable(
-            Path::new(AUTHORITIES[0]),
-            "no authorities are installed here (ca-certificates)",
+            Path::new(CA_CERTIFICATES[0]),
+            "no CA certificates are installed here (ca-certificates)",
         )
     };
     found.map(Path::to_owned).ok_or_else(missing)
@@ -65,7 +65,7 @@ pub(crate) fn authorities_of_machine() -> Result<PathBuf, TlsError> {
 pub(crate) fn usable_roots(path: &Path) -> Result<TrustStore, TlsError> {
     let roots = TrustStore::new(certificates(path)?);
     if roots.names().is_empty() {
-        Err(unusable(path, "there is no authority in it"))
+        Err(unusable(path, "there is no CA certificate in it"))
     } else {
         Ok(roots)
     }

@@ -32,7 +32,7 @@ impl HandshakeWarnings {
             io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied
         ) {
             tracing::debug!(address, %error, "a TLS handshake ended early");
-        } else if let Some(left_out) = self.0.lock().take_turn(Instant::now()) {
+        } else if let Some(left_out) = self.0.lock().try_acquire(Instant::now()) {
             tracing::warn!(address, %error, left_out, "the TLS handshake with a {callers} failed");
         }
     }
@@ -41,7 +41,7 @@ impl HandshakeWarnings {
 impl WarningRate {
     /// Returns how many warnings were left out since the last one, or `None` if the next one is not
     /// due yet.
-    fn take_turn(&mut self, now: Instant) -> Option<u64> {
+    fn try_acquire(&mut self, now: Instant) -> Option<u64> {
         if self.last.is_some_and(|last| now < last + INTERVAL) {
             self.left_out += 1;
             return None;
@@ -59,8 +59,8 @@ mod tests {
     fn one_warning_in_an_interval_counts_the_others() {
         let mut rate = WarningRate::default();
         let begun = Instant::now();
-        let turns =
-            [0, 1, 9, 10, 19, 20].map(|second| rate.take_turn(begun + Duration::from_secs(second)));
-        assert_eq!(turns, [Some(0), None, None, Some(2), None, Some(1)]);
+        let results = [0, 1, 9, 10, 19, 20]
+            .map(|second| rate.try_acquire(begun + Duration::from_secs(second)));
+        assert_eq!(results, [Some(0), None, None, Some(2), None, Some(1)]);
     }
 }

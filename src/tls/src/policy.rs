@@ -154,7 +154,7 @@ impl Policy {
             max,
             suites: chosen
                 .iter()
-                .map(|name| place_of_suite(name))
+                .map(|name| index_of_suite(name))
                 .collect::<Result<_, _>>()?,
             ignored_suites: ignored,
         })
@@ -178,9 +178,10 @@ impl Policy {
     /// Returns ring with the accepted suites. The default provider of the process would depend on
     /// its other libraries.
     pub(crate) fn provider(&self) -> Arc<CryptoProvider> {
+        #[expect(deprecated, reason = "only for its lack of post-quantum key exchange")]
         let mut provider = ring::default_provider();
         if !self.suites.is_empty() {
-            let chosen: Vec<_> = self.suites.iter().map(|place| SUITES[*place].1).collect();
+            let chosen: Vec<_> = self.suites.iter().map(|index| SUITES[*index].1).collect();
             provider
                 .cipher_suites
                 .retain(|suite| suite.tls13().is_some() || chosen.contains(suite));
@@ -189,11 +190,11 @@ impl Policy {
     }
 }
 
-fn place_of_suite(name: &str) -> Result<usize, TlsError> {
-    let place = SUITES
+fn index_of_suite(name: &str) -> Result<usize, TlsError> {
+    let index = SUITES
         .iter()
         .position(|(known, _)| *known == name || known.strip_suffix("_SHA256") == Some(name));
-    place.ok_or_else(|| {
+    index.ok_or_else(|| {
         let known = SUITES.map(|(name, _)| name).join(", ");
         TlsError::Policy(format!(
             "{name:?} is not a cipher suite that is spoken; there are {known}"

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use crate::TlsError;
 
 /// Minimum time between two checks of the files.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Identifies the content of a file; `None` if it cannot be read.
 type Fingerprint = Option<u64>;
@@ -34,11 +34,11 @@ struct Inner<T> {
     value: ArcSwap<T>,
     make: Box<dyn Fn() -> Result<T, TlsError> + Send + Sync>,
     files: Vec<PathBuf>,
-    looked: Mutex<Looked>,
+    reload_state: Mutex<ReloadState>,
 }
 
 #[derive(Debug)]
-struct Looked {
+struct ReloadState {
     at: Instant,
     fingerprints: Vec<Fingerprint>,
 }
@@ -68,7 +68,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         make: impl Fn() -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Self, TlsError> {
         // Fingerprints come first: a write between them and `make` then counts as a change.
-        let looked = Mutex::new(Looked {
+        let reload_state = Mutex::new(ReloadState {
             at: Instant::now(),
             fingerprints: fingerprints(&files),
         });
@@ -77,7 +77,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
             value,
             make: Box::new(make),
             files,
-            looked,
+            reload_state,
         })))
     }
 
@@ -86,32 +86,32 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         if self.is_due() {
             let inner = Arc::clone(&self.0);
             // After a panic in the task, the last valid value stays in use.
-            let _ = spawn_blocking(move || inner.look()).await;
+            let _ = spawn_blocking(move || inner.reload_if_changed()).await;
         }
         self.0.value.load_full()
     }
 
     /// Whether a check of the files is due. Of several simultaneous callers, only one gets `true`.
     fn is_due(&self) -> bool {
-        let mut looked = self.0.looked.lock();
-        let is_due = looked.at.elapsed() >= LOOK_EVERY;
+        let mut reload_state = self.0.reload_state.lock();
+        let is_due = reload_state.at.elapsed() >= CHECK_INTERVAL;
         if is_due {
-            looked.at = Instant::now();
+            reload_state.at = Instant::now();
         }
         is_due
     }
 }
 
 impl<T> Inner<T> {
-    fn look(&self) {
+    fn reload_if_changed(&self) {
         let now = fingerprints(&self.files);
-        if self.looked.lock().fingerprints == now {
+        if self.reload_state.lock().fingerprints == now {
             return;
         }
         match (self.make)() {
             Ok(value) => {
                 self.value.store(Arc::new(value));
-                self.looked.lock().fingerprints = now;
+                self.reload_state.lock().fingerprints = now;
                 tracing::info!(files = ?self.files, "files of TLS were read again");
             }
             Err(error) => {

@@ -39,14 +39,14 @@ const INTERMEDIATES_MAX: usize = 5;
 
 /// An authority of a chain that may not sign this chain.
 #[derive(thiserror::Error)]
-#[error("the authority {name} may not sign this chain: {reason}")]
-struct InvalidAuthority {
+#[error("the CA {name} may not sign this chain: {reason}")]
+struct InvalidCa {
     name: String,
     reason: String,
 }
 
 /// Writes the sentence, because rustls prints the errors of a verifier in their debug form.
-impl std::fmt::Debug for InvalidAuthority {
+impl std::fmt::Debug for InvalidCa {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         std::fmt::Display::fmt(self, f)
     }
@@ -55,7 +55,7 @@ impl std::fmt::Debug for InvalidAuthority {
 /// The authorities that are trusted, and the certificates that they have revoked.
 #[derive(Debug)]
 pub(crate) struct TrustStore {
-    authorities: Vec<CertificateDer<'static>>,
+    ca_certificates: Vec<CertificateDer<'static>>,
     /// The name and the key of each of these authorities, in the same order.
     anchors: Vec<TrustAnchor<'static>>,
     /// The [issuer](comparable) and the serial number of each revoked certificate.
@@ -68,7 +68,7 @@ fn comparable(name: &X509Name<'_>) -> String {
     name.to_string().to_lowercase()
 }
 
-fn has_form_of_authority(certificate: &X509Certificate<'_>) -> bool {
+fn is_ca_shaped(certificate: &X509Certificate<'_>) -> bool {
     certificate.is_ca() || certificate.version() == X509Version::V1
 }
 
@@ -86,13 +86,14 @@ pub(crate) fn key_of_v1(
 
 impl TrustStore {
     /// Trusts the usable ones of these authorities.
-    pub(crate) fn new(authorities: Vec<CertificateDer<'static>>) -> Self {
+    pub(crate) fn new(ca_certificates: Vec<CertificateDer<'static>>) -> Self {
         let with_anchor = |one: CertificateDer<'static>| {
             Some((anchor_from_trusted_cert(&one).ok()?.to_owned(), one))
         };
-        let (anchors, authorities) = authorities.into_iter().filter_map(with_anchor).unzip();
+        let (anchors, ca_certificates) =
+            ca_certificates.into_iter().filter_map(with_anchor).unzip();
         Self {
-            authorities,
+            ca_certificates,
             anchors,
             revoked: BTreeSet::new(),
         }
@@ -123,9 +124,7 @@ impl TrustStore {
             .iter_revoked_certificates()
             .any(|one| one.extensions().iter().any(|extension| extension.critical))
         {
-            return Err(
-                "indirect revocation lists are not supported: use one list for each authority",
-            );
+            return Err("indirect revocation lists are not supported: use one list for each CA");
         }
         let serials = list
             .iter_revoked_certificates()
@@ -151,14 +150,14 @@ impl TrustStore {
         let parsed = parse(certificate)?;
         self.check_alone(&parsed, purpose, now)?;
         if self
-            .authorities
+            .ca_certificates
             .iter()
-            .any(|authority| authority.as_ref() == certificate.as_ref())
+            .any(|ca| ca.as_ref() == certificate.as_ref())
         {
             Ok(())
-        } else if has_form_of_authority(&parsed) {
+        } else if is_ca_shaped(&parsed) {
             let issuers = self
-                .authorities
+                .ca_certificates
                 .iter()
                 .filter(|one| parse(one).is_ok_and(|one| has_signed(&one, &parsed)));
             self.check_any_issuer(issuers, 0, (purpose, now))
@@ -183,7 +182,7 @@ impl TrustStore {
             let roots = self
                 .anchors
                 .iter()
-                .zip(&self.authorities)
+                .zip(&self.ca_certificates)
                 .filter(|(anchor, _)| *anchor == path.anchor());
             self.check_any_issuer(
                 roots.map(|(_, root)| root),
@@ -244,7 +243,7 @@ impl TrustStore {
             .ok()
             .flatten()
             .and_then(|one| one.value.path_len_constraint);
-        let reason = if !has_form_of_authority(&issuer) {
+        let reason = if !is_ca_shaped(&issuer) {
             "it lacks CA:TRUE".to_owned()
         } else if !issuer
             .key_usage()
@@ -259,9 +258,10 @@ impl TrustStore {
             return Ok(());
         };
         let name = issuer.subject().to_string();
-        Err(CertificateError::Other(OtherError(Arc::new(
-            InvalidAuthority { name, reason },
-        ))))
+        Err(CertificateError::Other(OtherError(Arc::new(InvalidCa {
+            name,
+            reason,
+        }))))
     }
 
     /// Checks the dates, the extensions and the revocation of a certificate.
@@ -352,16 +352,14 @@ fn check_extensions(
     }
 }
 
-/// Whether `authority` has signed this certificate. An authority with name constraints never
+/// Whether `ca` has signed this certificate. An authority with name constraints never
 /// counts, because only webpki checks these.
-fn has_signed(authority: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
-    let is_constrained = !matches!(authority.name_constraints(), Ok(None));
+fn has_signed(ca: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
+    let is_constrained = !matches!(ca.name_constraints(), Ok(None));
     let algorithm = &certificate.signature_algorithm.algorithm;
     let is_weak = *algorithm == OID_PKCS1_SHA1WITHRSA || *algorithm == OID_SHA1_WITH_RSA;
-    authority.subject().as_raw() == certificate.issuer().as_raw()
+    ca.subject().as_raw() == certificate.issuer().as_raw()
         && !is_constrained
         && !is_weak
-        && certificate
-            .verify_signature(Some(authority.public_key()))
-            .is_ok()
+        && certificate.verify_signature(Some(ca.public_key())).is_ok()
 }

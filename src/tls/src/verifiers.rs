@@ -70,14 +70,14 @@ impl ServerCertVerifier for Servers {
 #[derive(Debug)]
 pub(crate) struct Callers {
     trusted: TrustStore,
-    authority_names: Vec<DistinguishedName>,
+    ca_names: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Callers {
     pub(crate) fn new(trusted: TrustStore, algorithms: WebPkiSupportedAlgorithms) -> Self {
         Self {
-            authority_names: trusted.names(),
+            ca_names: trusted.names(),
             trusted,
             algorithms,
         }
@@ -86,7 +86,7 @@ impl Callers {
 
 impl ClientCertVerifier for Callers {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.authority_names
+        &self.ca_names
     }
 
     fn verify_client_cert(

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use proto::etcdserverpb::kv_client::KvClient;
+use testkit::checker::history::{Instant, Outcome, Record, Request};
 use tonic::transport::Channel;
-
-use crate::checker::history::{Instant, Outcome, Record, Request};
 
 use super::convert::{outcome, send};
 use super::members::channel;
@@ -29,11 +28,11 @@ impl Clock {
 
 /// Behaviour of a client when a member does not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Habit {
+pub(crate) enum Failover {
     /// The client stays with the same member.
     Stays,
     /// The client changes to the next member.
-    Roams,
+    NextMember,
 }
 
 /// Connections to all members, one of which is in use.
@@ -41,30 +40,30 @@ pub(crate) enum Habit {
 pub(crate) struct Client {
     channels: Vec<Channel>,
     at: usize,
-    habit: Habit,
+    failover: Failover,
     pub(crate) clock: Clock,
 }
 
 impl Client {
     /// Returns a client that begins at one of the members.
-    pub(crate) fn new(urls: &[String], at: usize, habit: Habit, clock: Clock) -> Self {
+    pub(crate) fn new(urls: &[String], at: usize, failover: Failover, clock: Clock) -> Self {
         Self {
             channels: urls.iter().map(|url| channel(url)).collect(),
             at: at % urls.len(),
-            habit,
+            failover,
             clock,
         }
     }
 
     /// Sends a request once.
-    pub(crate) async fn ask(&mut self, request: Request) -> Record {
+    pub(crate) async fn send_request(&mut self, request: Request) -> Record {
         let mut kv = KvClient::new(self.channel()).max_decoding_message_size(usize::MAX);
         let called = self.clock.now();
-        let answered = tokio::time::timeout(TIMEOUT, send(&mut kv, &request)).await;
-        let outcome = answered.map_or(Outcome::Unknown, outcome);
+        let responded = tokio::time::timeout(TIMEOUT, send(&mut kv, &request)).await;
+        let outcome = responded.map_or(Outcome::Unknown, outcome);
         let returned = self.clock.now();
-        if !matches!(outcome, Outcome::Answered(_)) {
-            self.turn_away();
+        if !matches!(outcome, Outcome::Completed(_)) {
+            self.fail_over();
         }
         Record {
             called,
@@ -86,8 +85,8 @@ impl Client {
 
     /// Changes to the next member if that is the client's habit. Called when the member in use did
     /// not answer.
-    pub(crate) fn turn_away(&mut self) {
-        if self.habit == Habit::Roams {
+    pub(crate) fn fail_over(&mut self) {
+        if self.failover == Failover::NextMember {
             self.at = (self.at + 1) % self.channels.len();
         }
     }

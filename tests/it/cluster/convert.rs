@@ -7,15 +7,17 @@ use proto::etcdserverpb::{
     RangeResponse, RequestOp, ResponseHeader, TxnRequest, compare, request_op, response_op,
 };
 use proto::mvccpb;
+use testkit::checker::history::{
+    Consistency, Done, Event, KeyValue, Op, Outcome, Request, Response, Revision, Test,
+};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::checker::history::{
-    Answer, Consistency, Done, Event, KeyValue, Op, Outcome, Request, Revision, Test,
-};
-
 /// Sends a request. A single operation uses its own call, and everything else is a transaction.
-pub(crate) async fn send(kv: &mut KvClient<Channel>, request: &Request) -> Result<Answer, Status> {
+pub(crate) async fn send(
+    kv: &mut KvClient<Channel>,
+    request: &Request,
+) -> Result<Response, Status> {
     let single = if request.tests.is_empty() && request.then.len() == 1 {
         request.then.first()
     } else {
@@ -36,14 +38,17 @@ pub(crate) async fn send(kv: &mut KvClient<Channel>, request: &Request) -> Resul
         }
         None => return send_transaction(kv, request).await,
     };
-    Ok(Answer {
+    Ok(Response {
         revision: revision(header),
         passed: true,
         results: vec![done],
     })
 }
 
-async fn send_transaction(kv: &mut KvClient<Channel>, request: &Request) -> Result<Answer, Status> {
+async fn send_transaction(
+    kv: &mut KvClient<Channel>,
+    request: &Request,
+) -> Result<Response, Status> {
     let operation = |op: &Op| RequestOp {
         request: Some(match op {
             Op::Put { key, value, lease } => {
@@ -73,7 +78,7 @@ async fn send_transaction(kv: &mut KvClient<Channel>, request: &Request) -> Resu
         other => panic!("{op:?} was answered {other:?}"),
     };
     let results = branch.iter().zip(response.responses).map(done).collect();
-    Ok(Answer {
+    Ok(Response {
         revision: revision(response.header),
         passed: response.succeeded,
         results,
@@ -81,9 +86,9 @@ async fn send_transaction(kv: &mut KvClient<Channel>, request: &Request) -> Resu
 }
 
 /// Returns the outcome of a request. The error shows whether the member may have executed it.
-pub(crate) fn outcome(answered: Result<Answer, Status>) -> Outcome {
-    match answered {
-        Ok(answer) => Outcome::Answered(answer),
+pub(crate) fn outcome(responded: Result<Response, Status>) -> Outcome {
+    match responded {
+        Ok(response) => Outcome::Completed(response),
         Err(status) if is_refusal(&status) => Outcome::Refused,
         Err(_) => Outcome::Unknown,
     }
@@ -221,5 +226,5 @@ fn key_value(kv: mvccpb::KeyValue) -> KeyValue {
 }
 
 fn revision(header: Option<ResponseHeader>) -> Revision {
-    header.expect("an answer has a header").revision
+    header.expect("a response has a header").revision
 }

@@ -1,7 +1,5 @@
 //! Members that are killed: the leader, and all members at once.
 
-use std::time::Duration;
-
 use super::run::{Run, gaps, report};
 
 /// K07, K15: acknowledged writes survive, all members have the same data, and revisions continue
@@ -19,11 +17,7 @@ async fn k07_a_killed_leader_is_replaced_and_loses_nothing() {
         run.progress(50).await;
     }
     let history = run.finish().await;
-    report(
-        "leader killed",
-        gaps(&history, &kills),
-        Duration::from_secs(10),
-    );
+    report("leader killed", gaps(&history, &kills));
 }
 
 /// A cluster of seven survives the loss of three leaders, one after the other.

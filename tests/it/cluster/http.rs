@@ -6,14 +6,14 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// An answer: its status and its document. The document is null if there is none.
+/// A response: its status and its document. The document is null if there is none.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) status: u16,
     pub(crate) body: Value,
 }
 
-/// Sends one request to `http://HOST:PORT` and reads its answer to the end.
+/// Sends one request to `http://HOST:PORT` and reads its response to the end.
 pub(crate) async fn request(
     base: &str,
     method: &str,
@@ -21,8 +21,8 @@ pub(crate) async fn request(
     headers: &str,
     body: &str,
 ) -> std::io::Result<Reply> {
-    let answer = exchange(base, method, path, headers, body).await?;
-    parse(&answer).ok_or_else(|| std::io::Error::other("not an answer of HTTP"))
+    let response = exchange(base, method, path, headers, body).await?;
+    parse(&response).ok_or_else(|| std::io::Error::other("not a response of HTTP"))
 }
 
 /// As [`request`], but returns the head and the body as text.
@@ -41,21 +41,21 @@ pub(crate) async fn exchange(
          Content-Length: {length}\r\n{headers}\r\n"
     );
     stream.write_all((head + body).as_bytes()).await?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await?;
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
-/// Returns the microseconds of a duration in an answer, such as `"6.666s"`.
+/// Returns the microseconds of a duration in a response, such as `"6.666s"`.
 pub(crate) fn micros(duration: &Value) -> Option<u64> {
     let seconds = duration.as_str()?.strip_suffix('s')?.parse().ok()?;
     u64::try_from(Duration::try_from_secs_f64(seconds).ok()?.as_micros()).ok()
 }
 
-fn parse(answer: &str) -> Option<Reply> {
-    let (head, body) = answer.split_once("\r\n\r\n")?;
+fn parse(response: &str) -> Option<Reply> {
+    let (head, body) = response.split_once("\r\n\r\n")?;
     let status = head.split(' ').nth(1)?.parse().ok()?;
-    // If a member dies during its answer, the document is incomplete. Then this returns none.
+    // If a member dies during its response, the document is incomplete. Then this returns none.
     let body = if body.is_empty() {
         Value::Null
     } else {

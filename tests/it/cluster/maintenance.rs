@@ -8,7 +8,7 @@ use serde_json::Value;
 use tonic::Code;
 
 use super::http::request;
-use super::members::{CALM, Cluster};
+use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
 use super::program::Program;
 use super::run::Run;
 
@@ -54,7 +54,7 @@ async fn every_member_tells_how_all_are_doing() {
     }
     let mut cluster = Cluster::start(3, 0, &[]).await;
     let leader = cluster.leader().await;
-    let asked = (leader + 1) % 3;
+    let requested = (leader + 1) % 3;
     let lost = (leader + 2) % 3;
     let count = |known: &Value, is_so: fn(&Value) -> bool| {
         known["members"].as_array().map_or(0, |members| {
@@ -62,7 +62,7 @@ async fn every_member_tells_how_all_are_doing() {
         })
     };
     let all_report = async || {
-        let known = cluster.known(asked).await?;
+        let known = cluster.known(requested).await?;
         (count(&known, |member| member["started_at"].is_string()) == 3).then_some(known)
     };
     let known = cluster.until("reports of all members", all_report).await;
@@ -73,7 +73,7 @@ async fn every_member_tells_how_all_are_doing() {
     );
     assert!(known["leader_since"].is_string(), "{known}");
     let traffic_of_all = async || {
-        let url = &cluster.members[asked].client_url;
+        let url = &cluster.members[requested].client_url;
         let traffic = request(url, "GET", "/v1/cluster/traffic", "", "")
             .await
             .ok()?
@@ -86,12 +86,12 @@ async fn every_member_tells_how_all_are_doing() {
 
     cluster.members[lost].kill();
     let misses_one = async || {
-        let known = cluster.known(asked).await?;
-        (count(&known, |member| member["silent_since"].is_string()) == 1).then_some(known)
+        let known = cluster.known(requested).await?;
+        (count(&known, |member| member["unreachable_since"].is_string()) == 1).then_some(known)
     };
     let known = cluster.until("a member that is silent", misses_one).await;
     assert_eq!(
-        count(&known, |member| member["answers"] == true),
+        count(&known, |member| member["reachable"] == true),
         2,
         "{known}"
     );
@@ -104,7 +104,12 @@ async fn a_quota_holds_for_all_members_until_there_is_space() {
     if matches!(Program::chosen(), Program::Etcd) {
         return; // etcd's quota counts the file, and its alarm stays.
     }
-    let cluster = Cluster::start(3, 0, &["--quota-backend-bytes=200000", CALM]).await;
+    let cluster = Cluster::start(
+        3,
+        0,
+        &["--quota-backend-bytes=200000", LONG_ELECTION_TIMEOUT],
+    )
+    .await;
     let put = |number: usize| PutRequest {
         key: format!("k{number}").into(),
         value: vec![b'v'; 10_000].into(),
@@ -131,9 +136,9 @@ async fn a_quota_holds_for_all_members_until_there_is_space() {
             key: "small".into(),
             ..PutRequest::default()
         };
-        let answer = KvClient::new(cluster.channel(member)).put(small).await;
+        let response = KvClient::new(cluster.channel(member)).put(small).await;
         assert_eq!(
-            answer.expect_err("no space").code(),
+            response.expect_err("no space").code(),
             Code::ResourceExhausted,
             "member {member}"
         );

@@ -10,37 +10,35 @@ use proto::etcdserverpb::{
 };
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::TIMEOUT;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::transport::{Channel, Endpoint};
 
 use super::convert::{prefix_end, prefix_start};
 use super::http::request;
-use super::member::Member;
+use super::member::MemberProcess;
 use super::network::Network;
 use super::program::Program;
 
-/// Time limit for a state that a test waits for. It is far longer than necessary.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-
 /// Long election timeout, for tests whose leader must stay although the machine does other work for
 /// four seconds.
-pub(crate) const CALM: &str = "--election-timeout=9000";
+pub(crate) const LONG_ELECTION_TIMEOUT: &str = "--election-timeout=9000";
 
 /// Timeout of one request. The tests repeat requests after it.
-const ANSWER: Duration = Duration::from_secs(8);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Number of clusters that run at the same time. Clusters mostly wait for timers, so four of them
 /// leave two cores idle now and then.
-static PLACES: Semaphore = Semaphore::const_new(4);
+static CLUSTER_PERMITS: Semaphore = Semaphore::const_new(4);
 
 /// Members, the network between them, and the folder with their data.
 pub(crate) struct Cluster {
-    pub(crate) members: Vec<Member>,
+    pub(crate) members: Vec<MemberProcess>,
     pub(crate) network: Network,
     pub(crate) flags: Vec<String>,
     initial: String,
     _folder: TempDir,
-    _place: SemaphorePermit<'static>,
+    _permit: SemaphorePermit<'static>,
 }
 
 impl Cluster {
@@ -55,13 +53,13 @@ impl Cluster {
         let alarms: usize = cluster
             .members
             .iter()
-            .map(|member| member.has_said("lost their data"))
+            .map(|member| member.has_logged("lost their data"))
             .sum();
         assert_eq!(
             alarms,
             0,
             "a new cluster reports a loss\n{}",
-            cluster.said()
+            cluster.output()
         );
         cluster
     }
@@ -69,7 +67,7 @@ impl Cluster {
     /// Returns a cluster whose members do not run yet, for tests that change something first.
     /// Members use TLS between each other if a flag is about that.
     pub(crate) async fn prepare(size: usize, spare: usize, flags: &[&str]) -> Self {
-        let place = PLACES
+        let index = CLUSTER_PERMITS
             .acquire()
             .await
             .expect("the semaphore is never closed");
@@ -82,8 +80,8 @@ impl Cluster {
         } else {
             "http"
         };
-        let members: Vec<Member> = (0..size + spare)
-            .map(|number| Member::new(number, folder.path(), &network, scheme))
+        let members: Vec<MemberProcess> = (0..size + spare)
+            .map(|number| MemberProcess::new(number, folder.path(), &network, scheme))
             .collect();
         let initial: Vec<String> = members[..size]
             .iter()
@@ -96,7 +94,7 @@ impl Cluster {
             flags,
             initial: initial.join(","),
             _folder: folder,
-            _place: place,
+            _permit: index,
         }
     }
 
@@ -151,26 +149,26 @@ impl Cluster {
     /// Returns the status of a member, if it answers.
     pub(crate) async fn status(&self, number: usize) -> Option<StatusResponse> {
         let mut maintenance = self.maintenance(number);
-        let asked = maintenance.status(StatusRequest {});
-        let answered = tokio::time::timeout(Duration::from_millis(500), asked)
+        let request = maintenance.status(StatusRequest {});
+        let responded = tokio::time::timeout(Duration::from_millis(500), request)
             .await
             .ok()?;
-        answered.ok().map(tonic::Response::into_inner)
+        responded.ok().map(tonic::Response::into_inner)
     }
 
     /// Returns a member's description of the cluster (`GET /v1/cluster`), if it answers.
     pub(crate) async fn known(&self, number: usize) -> Option<Value> {
-        let asked = request(
+        let request = request(
             &self.members[number].client_url,
             "GET",
             "/v1/cluster",
             "",
             "",
         );
-        let answered = tokio::time::timeout(Duration::from_millis(500), asked)
+        let responded = tokio::time::timeout(Duration::from_millis(500), request)
             .await
             .ok()?;
-        answered
+        responded
             .ok()
             .filter(|reply| reply.status == 200)
             .map(|reply| reply.body)
@@ -199,7 +197,7 @@ impl Cluster {
 
     /// Waits until the leader reports that it does not admit a member. Returns the reason.
     pub(crate) async fn refusal_of(&self, name: &str) -> String {
-        let told = async || {
+        let reported = async || {
             let known = self.known(self.leader().await).await?;
             let refused = known["waiting"]
                 .as_array()?
@@ -207,7 +205,7 @@ impl Cluster {
                 .find(|one| one["name"] == name)?;
             refused["reason"].as_str().map(str::to_owned)
         };
-        self.until("a member that is not admitted", told).await
+        self.until("a member that is not admitted", reported).await
     }
 
     /// Waits for a leader. Returns the running member that reports itself as the leader in the
@@ -253,26 +251,31 @@ impl Cluster {
             })
             .await;
         let moved = async || {
-            // The leader may have changed by itself, or the answer to an earlier attempt was lost.
+            // The leader may have changed by itself, or the response to an earlier attempt was
+            // lost.
             let leader = self.leader().await;
             let is_there = leader == next;
-            let ask = MoveLeaderRequest { target_id };
-            (is_there || self.maintenance(leader).move_leader(ask).await.is_ok()).then_some(())
+            let request = MoveLeaderRequest { target_id };
+            (is_there || self.maintenance(leader).move_leader(request).await.is_ok()).then_some(())
         };
         self.until("a change of the leader", moved).await;
     }
 
-    /// Repeats a request until it has an answer. Fails with the members' logs after a time limit.
-    pub(crate) async fn until<T>(&self, what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
+    /// Repeats a request until it has a response. Fails with the members' logs after a time limit.
+    pub(crate) async fn until<T>(
+        &self,
+        what: &str,
+        mut request: impl AsyncFnMut() -> Option<T>,
+    ) -> T {
         let mut ticks = tokio::time::interval(Duration::from_millis(20));
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
         while tokio::time::Instant::now() < deadline {
             ticks.tick().await;
-            if let Ok(Some(answer)) = tokio::time::timeout(ANSWER, ask()).await {
-                return answer;
+            if let Ok(Some(response)) = tokio::time::timeout(REQUEST_TIMEOUT, request()).await {
+                return response;
             }
         }
-        panic!("no success within {PATIENCE:?}: {what}\n{}", self.said());
+        panic!("no success within {TIMEOUT:?}: {what}\n{}", self.output());
     }
 
     /// Waits until all running members have applied the same entries, and compares their hashes.
@@ -341,17 +344,18 @@ impl Cluster {
             .collect();
         panic!(
             "members differ: {hashes:?}; then {again:?}; by what they store: {odd:?}\n{}",
-            self.said()
+            self.output()
         );
     }
 
     /// Returns the end of each member's log, for failed tests.
-    pub(crate) fn said(&self) -> String {
-        let said = |member: &Member| format!("--- {} said:\n{}\n", member.name, member.said());
+    pub(crate) fn output(&self) -> String {
+        let output =
+            |member: &MemberProcess| format!("--- {} said:\n{}\n", member.name, member.output());
         self.members
             .iter()
             .filter(|member| member.is_running())
-            .map(said)
+            .map(output)
             .collect()
     }
 }

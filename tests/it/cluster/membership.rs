@@ -60,7 +60,7 @@ async fn add(run: &Run, at: usize, number: usize, is_learner: bool) -> u64 {
         if let Ok(added) = run.cluster.membership(at).member_add(request).await {
             return added.into_inner().member.map(|member| member.id);
         }
-        // The answer to an earlier attempt may have been lost.
+        // The response to an earlier attempt may have been lost.
         let list = run
             .cluster
             .membership(at)
@@ -225,10 +225,10 @@ async fn k29_a_removed_member_ends_by_itself() {
             run.cluster.members[leader].peer_url
         );
         assert_eq!(
-            run.cluster.members[leader].has_said(&how),
+            run.cluster.members[leader].has_logged(&how),
             1,
             "{}",
-            run.cluster.members[leader].said()
+            run.cluster.members[leader].output()
         );
         run.cluster.start_member(leader);
         let refusal = run.cluster.refusal_of(&format!("m{leader}")).await;
@@ -333,14 +333,14 @@ async fn a_member_is_followed_to_another_address() {
         peer_ur_ls: peer_ur_ls.clone(),
     };
     let updated = async || {
-        let answer = run
+        let response = run
             .cluster
             .membership(leader)
             .member_update(update.clone())
             .await
             .ok()?
             .into_inner();
-        answer
+        response
             .members
             .into_iter()
             .find(|member| member.id == id)

@@ -9,7 +9,7 @@
 //!
 //! [`load`] has the requests of the clients: writes, reads, transactions, watches, leases, locks
 //! over REST, and compaction. Each scenario ends with [`run::Run::finish`]: all members catch up
-//! and have the same hash at the same revision, and [`crate::checker`] finds no violation. The
+//! and have the same hash at the same revision, and [`testkit::checker`] finds no violation. The
 //! K-numbers of scenarios refer to the failures in `docs/reliability.md`.
 //!
 //! Only a few clusters run at the same time, because more would disturb each other's timers. With
@@ -45,4 +45,4 @@ mod restarts;
 mod snapshots;
 mod tools;
 #[cfg(feature = "next-release")]
-mod updates;
+mod upgrades;

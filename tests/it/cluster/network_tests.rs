@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use testkit::TIMEOUT;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -9,9 +10,6 @@ use super::network::{Condition, Network};
 
 /// Time in which a byte arrives on most machines, unless the network holds it back.
 const A_WHILE: Duration = Duration::from_millis(200);
-
-/// Time in which a byte arrives on every machine.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Returns both ends of a connection from member 0 to member 1. Both members are this process.
 async fn connected(network: &Network) -> (TcpStream, TcpStream) {
@@ -31,7 +29,7 @@ async fn connected(network: &Network) -> (TcpStream, TcpStream) {
 
 /// Returns the next byte. It must arrive.
 async fn next(stream: &mut TcpStream) -> u8 {
-    let byte = tokio::time::timeout(PATIENCE, stream.read_u8()).await;
+    let byte = tokio::time::timeout(TIMEOUT, stream.read_u8()).await;
     byte.expect("a byte in time")
         .expect("a connection that lives")
 }
@@ -61,7 +59,7 @@ async fn a_cut_holds_one_direction_back_until_it_heals() {
 }
 
 #[tokio::test]
-async fn a_closed_port_holds_back_what_comes_to_it_and_no_answers() {
+async fn a_closed_port_holds_back_what_comes_to_it_and_no_responses() {
     let network = Network::new();
     let (mut dialer, mut member) = connected(&network).await;
     network.close_port(0, 1);
@@ -69,7 +67,7 @@ async fn a_closed_port_holds_back_what_comes_to_it_and_no_answers() {
     assert_eq!(
         next(&mut dialer).await,
         1,
-        "an answer to a member whose port is closed"
+        "a response to a member whose port is closed"
     );
     network.close_port(1, 0);
     dialer.write_u8(2).await.expect("a write");
@@ -86,7 +84,7 @@ async fn the_end_of_a_connection_is_not_seen_through_a_cut() {
     drop(dialer);
     assert!(is_silent(&mut member).await, "an end came through a cut");
     network.heal();
-    let ended = tokio::time::timeout(PATIENCE, member.read_u8())
+    let ended = tokio::time::timeout(TIMEOUT, member.read_u8())
         .await
         .expect("an end in time");
     assert!(ended.is_err());

@@ -1,49 +1,24 @@
 //! TLS between members, and the warnings and metrics of members that cannot reach each other.
 
 use std::fs;
-use std::path::Path;
 
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use testkit::{Ca, self_signed};
 
 use super::http::exchange;
 use super::members::Cluster;
 use super::program::Program;
 use super::run::Run;
-use crate::certificates::self_signed;
-
-/// Writes an authority and a certificate for members on the loopback interface. It is valid for
-/// servers and for clients.
-fn write_certificates(folder: &Path) {
-    let mut params = CertificateParams::new(Vec::new()).expect("no names");
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority_key = KeyPair::generate().expect("a key");
-    let authority = params.self_signed(&authority_key).expect("an authority");
-    let key = KeyPair::generate().expect("a key");
-    let member = CertificateParams::new(vec!["127.0.0.1".to_owned()]).expect("a name");
-    let member = member
-        .signed_by(&key, &Issuer::new(params, authority_key))
-        .expect("a certificate");
-    for (name, text) in [
-        ("ca.pem", authority.pem()),
-        ("cert.pem", member.pem()),
-        ("key.pem", key.serialize_pem()),
-    ] {
-        fs::write(folder.join(name), text).expect("written");
-    }
-}
 
 /// Members use certificates of an authority, or issue them from a shared secret. One member is down
 /// when the leader changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_over_tls_serve_and_replace_their_leader() {
-    let folder = tempfile::tempdir().expect("a folder");
-    write_certificates(folder.path());
-    let file = |flag: &str, name: &str| {
-        format!("--peer-{flag}-file={}", folder.path().join(name).display())
-    };
+    let ca = Ca::generate();
+    ca.sign_for_host("member", "127.0.0.1");
+    let file = |flag: &str, name: &str| format!("--peer-{flag}-file={}", ca.path(name).display());
     let mutual = [
-        file("cert", "cert.pem"),
-        file("key", "key.pem"),
+        file("cert", "member.pem"),
+        file("key", "member.key"),
         file("trusted-ca", "ca.pem"),
     ];
     let mutual: Vec<&str> = mutual.iter().map(String::as_str).collect();
@@ -85,11 +60,11 @@ async fn members_trust_both_secrets_in_their_file_and_no_other() {
     cluster.flags = vec![flag("stranger", ["another", "newer"])];
     cluster.start_member(2);
     let knows_why = |number: usize| {
-        cluster.members[number].has_said("the members have different cluster secrets") > 0
+        cluster.members[number].has_logged("the members have different cluster secrets") > 0
     };
-    let is_said = async || (knows_why(2) && (knows_why(0) || knows_why(1))).then_some(());
+    let is_logged = async || (knows_why(2) && (knows_why(0) || knows_why(1))).then_some(());
     cluster
-        .until("the reason in the logs of both sides", is_said)
+        .until("the reason in the logs of both sides", is_logged)
         .await;
 }
 
@@ -128,7 +103,7 @@ async fn both_sides_warn_about_a_refused_certificate() {
     cluster.start_member(1);
     cluster.flags = flags("other", &other);
     cluster.start_member(2);
-    let logged = |number: usize, text| cluster.members[number].has_said(text) > 0;
+    let logged = |number: usize, text| cluster.members[number].has_logged(text) > 0;
     let refuses = |number| logged(number, "WARN the TLS handshake with a member failed");
     let both_warn = async || {
         ((refuses(0) || refuses(1)) && logged(2, "WARN a member cannot be reached")).then_some(())
@@ -137,7 +112,7 @@ async fn both_sides_warn_about_a_refused_certificate() {
     assert!(
         !logged(2, "ready to serve client requests"),
         "{}",
-        cluster.said()
+        cluster.output()
     );
 
     cluster.members[2].kill();
@@ -194,7 +169,7 @@ async fn a_member_names_each_peer_that_it_cannot_reach() {
     cluster.members[0].start(&list, "new", &[]);
     let member = &cluster.members[0];
     let is_named = |url: &&str| {
-        member.has_said(&format!(
+        member.has_logged(&format!(
             r#"WARN a member cannot be reached urls="{url}" reason="#
         )) > 0
     };
@@ -203,5 +178,5 @@ async fn a_member_names_each_peer_that_it_cannot_reach() {
             peers.iter().all(is_named).then_some(())
         })
         .await;
-    assert_eq!(member.has_said("ready to serve client requests"), 0);
+    assert_eq!(member.has_logged("ready to serve client requests"), 0);
 }

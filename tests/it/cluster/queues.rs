@@ -34,10 +34,10 @@ struct Seen {
     /// Acknowledged messages.
     sent: BTreeSet<String>,
     /// Message and token of each loan.
-    loans: Vec<(String, i64)>,
-    /// Token of the loan under which a message was settled.
+    deliveries: Vec<(String, i64)>,
+    /// Token of the delivery under which a message was settled.
     settled: BTreeMap<String, i64>,
-    /// Messages that may be settled: the answer was lost.
+    /// Messages that may be settled: the response was lost.
     unknown: BTreeSet<String>,
 }
 
@@ -81,7 +81,7 @@ impl Client {
         };
         let message = text_of(&body["message"]);
         let token = body["token"].as_i64().expect("a token");
-        self.seen.loans.push((message.clone(), token));
+        self.seen.deliveries.push((message.clone(), token));
         match self
             .call(
                 "DELETE",
@@ -191,7 +191,7 @@ fn check(all: &[Seen]) {
         sent.len()
     );
     let mut tokens = BTreeSet::new();
-    for (message, token) in all.iter().flat_map(|seen| &seen.loans) {
+    for (message, token) in all.iter().flat_map(|seen| &seen.deliveries) {
         assert!(tokens.insert(*token), "two loans under token {token}");
         let end = settled.get(message).copied().unwrap_or(i64::MAX);
         assert!(

@@ -3,11 +3,11 @@
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use crate::checker;
-use crate::checker::history::{History, Instant, Op, Outcome};
+use testkit::checker::history::{History, Instant, Op, Outcome};
+use testkit::{TIMEOUT, checker};
 
 use super::load::Load;
-use super::members::{Cluster, PATIENCE};
+use super::members::Cluster;
 
 /// Time in microseconds for which a lease may exist after twice its TTL, if the leader never
 /// changed.
@@ -59,14 +59,14 @@ impl Run {
 
     /// Waits until the cluster has answered so many more probes.
     pub(crate) async fn progress(&self, writes: u64) {
-        if tokio::time::timeout(PATIENCE, self.load.progress(writes))
+        if tokio::time::timeout(TIMEOUT, self.load.progress(writes))
             .await
             .is_err()
         {
             panic!(
-                "{}: no {writes} writes within {PATIENCE:?}\n{}",
+                "{}: no {writes} writes within {TIMEOUT:?}\n{}",
                 self.name,
-                self.cluster.said()
+                self.cluster.output()
             );
         }
     }
@@ -78,15 +78,15 @@ impl Run {
 
     /// Writes many keys, as fast as the cluster accepts them.
     pub(crate) async fn flood(&mut self, writes: u64) {
-        if tokio::time::timeout(2 * PATIENCE, self.load.flood(writes))
+        if tokio::time::timeout(2 * TIMEOUT, self.load.flood(writes))
             .await
             .is_err()
         {
             panic!(
                 "{}: no {writes} writes within {:?}\n{}",
                 self.name,
-                2 * PATIENCE,
-                self.cluster.said()
+                2 * TIMEOUT,
+                self.cluster.output()
             );
         }
     }
@@ -102,7 +102,7 @@ impl Run {
         panic!(
             "{}: member {number} goes on\n{}",
             self.name,
-            self.cluster.said()
+            self.cluster.output()
         );
     }
 
@@ -133,12 +133,12 @@ impl Run {
             term: first,
             outage,
         } = self;
-        let mut history = tokio::time::timeout(PATIENCE, load.finish())
+        let mut history = tokio::time::timeout(TIMEOUT, load.finish())
             .await
             .unwrap_or_else(|_| {
                 panic!(
-                    "{name}: the clients did not end within {PATIENCE:?}\n{}",
-                    cluster.said()
+                    "{name}: the clients did not end within {TIMEOUT:?}\n{}",
+                    cluster.output()
                 );
             });
         cluster.agree().await;
@@ -146,7 +146,7 @@ impl Run {
         history.lease_slack = (term(&cluster).await == first).then_some(LEASE_SLACK + outage);
         let violations = checker::check(&history);
         println!("{name}: {}", summary(&history));
-        let said: Vec<String> = violations
+        let output: Vec<String> = violations
             .iter()
             .take(20)
             .map(ToString::to_string)
@@ -155,12 +155,12 @@ impl Run {
             violations.is_empty(),
             "{name}: {} violations:\n{}",
             violations.len(),
-            said.join("\n")
+            output.join("\n")
         );
         assert!(
-            answered(&history) > 200,
+            completed(&history) > 200,
             "{name}: only {} requests were answered",
-            answered(&history)
+            completed(&history)
         );
         history
     }
@@ -181,7 +181,7 @@ pub(crate) fn gaps(history: &History, since: &[Instant]) -> Vec<Duration> {
         let writes = history
             .records
             .iter()
-            .filter(|record| record.called >= *since && is_answered_put(record));
+            .filter(|record| record.called >= *since && is_completed_put(record));
         Duration::from_micros(
             writes
                 .map(|record| record.returned - since)
@@ -194,20 +194,21 @@ pub(crate) fn gaps(history: &History, since: &[Instant]) -> Vec<Duration> {
 
 /// Returns the longest time between two answered writes in a period.
 pub(crate) fn longest_gap(history: &History, from: Instant, to: Instant) -> Duration {
-    let mut answers: Vec<Instant> = history
+    let mut responses: Vec<Instant> = history
         .records
         .iter()
-        .filter(|record| is_answered_put(record))
+        .filter(|record| is_completed_put(record))
         .map(|record| record.returned)
         .collect();
-    answers.retain(|at| (from..=to).contains(at));
-    answers.sort_unstable();
-    let longest = answers.windows(2).map(|pair| pair[1] - pair[0]).max();
+    responses.retain(|at| (from..=to).contains(at));
+    responses.sort_unstable();
+    let longest = responses.windows(2).map(|pair| pair[1] - pair[0]).max();
     Duration::from_micros(longest.unwrap_or(u64::MAX))
 }
 
-/// Prints the times without an answered write. Fails if one is longer than `bound`.
-pub(crate) fn report(what: &str, mut gaps: Vec<Duration>, bound: Duration) {
+/// Prints the times without an answered write. Fails if one is longer than [`TIMEOUT`].
+/// The simulation checks tighter bounds in virtual time.
+pub(crate) fn report(what: &str, mut gaps: Vec<Duration>) {
     gaps.sort_unstable();
     let at = |percent: usize| gaps[(gaps.len() * percent / 100).min(gaps.len() - 1)];
     println!(
@@ -216,19 +217,19 @@ pub(crate) fn report(what: &str, mut gaps: Vec<Duration>, bound: Duration) {
         at(99),
         gaps.len()
     );
-    assert!(at(100) <= bound, "{what}: a write gap of {:?}", at(100));
+    assert!(at(100) <= TIMEOUT, "{what}: a write gap of {:?}", at(100));
 }
 
-fn is_answered_put(record: &checker::history::Record) -> bool {
-    matches!(record.outcome, Outcome::Answered(_))
+fn is_completed_put(record: &checker::history::Record) -> bool {
+    matches!(record.outcome, Outcome::Completed(_))
         && matches!(record.request.then[..], [Op::Put { .. }])
 }
 
-fn answered(history: &History) -> usize {
+fn completed(history: &History) -> usize {
     history
         .records
         .iter()
-        .filter(|record| matches!(record.outcome, Outcome::Answered(_)))
+        .filter(|record| matches!(record.outcome, Outcome::Completed(_)))
         .count()
 }
 
@@ -246,7 +247,7 @@ fn summary(history: &History) -> String {
         .sum();
     format!(
         "{} requests answered, {unknown} of unknown outcome, {events} events watched, {} lease calls, {} holds of locks",
-        answered(history),
+        completed(history),
         history.leases.len(),
         history.holds.len()
     )

@@ -70,14 +70,14 @@ pub(crate) fn acts() -> Vec<(&'static str, Vec<Case>)> {
     let as_user = |name| {
         (
             name,
-            [vec![auth("as", AuthStep::As(name))], questions()].concat(),
+            [vec![auth("as", AuthStep::As(name))], requests()].concat(),
         )
     };
     let mut acts = vec![
         ("", setting_up()),
         (
             "nobody",
-            [vec![auth("as", AuthStep::AsNobody)], questions()].concat(),
+            [vec![auth("as", AuthStep::AsNobody)], requests()].concat(),
         ),
     ];
     acts.extend(
@@ -200,7 +200,7 @@ fn setting_up() -> Vec<Case> {
 
 /// Returns the requests that each kind of user sends. None may change the store of only one server
 /// when the servers differ.
-fn questions() -> Vec<Case> {
+fn requests() -> Vec<Case> {
     vec![
         ("get", Step::Range(range("b", ""))),
         ("get a range", Step::Range(range("a", "m"))),

@@ -713,7 +713,7 @@ fn leases() -> Vec<Case> {
             ..put(key, "leased")
         })
     };
-    let life = |id| Step::TimeToLive(LeaseTimeToLiveRequest { id, keys: true });
+    let lifetime = |id| Step::TimeToLive(LeaseTimeToLiveRequest { id, keys: true });
     let keep = |id| Step::KeepAlive(LeaseKeepAliveRequest { id });
     vec![
         ("lease: grant", grant(101, 600)),
@@ -736,17 +736,17 @@ fn leases() -> Vec<Case> {
         ("lease: too long", grant(105, 9_000_000_001)),
         ("lease: longest", grant(106, 9_000_000_000)),
         ("lease: negative id", grant(-5, 600)),
-        ("lease: life without keys", life(101)),
+        ("lease: life without keys", lifetime(101)),
         ("lease: attach", attach("la", 101)),
         ("lease: attach another", attach("lb", 101)),
-        ("lease: life with keys", life(101)),
+        ("lease: life with keys", lifetime(101)),
         ("lease: keep alive", keep(101)),
         ("lease: keep nothing alive", keep(999)),
-        ("lease: life of nothing", life(999)),
+        ("lease: life of nothing", lifetime(999)),
         ("lease: move a key", attach("lb", 106)),
-        ("lease: life after the move", life(101)),
+        ("lease: life after the move", lifetime(101)),
         ("lease: detach", Step::Put(put("lb", "free"))),
-        ("lease: life after detaching", life(106)),
+        ("lease: life after detaching", lifetime(106)),
         (
             "lease: keep it",
             Step::Put(PutRequest {

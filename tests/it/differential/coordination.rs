@@ -1,4 +1,4 @@
-//! Cases of v3lock and v3election: the answers, the errors, and the remaining keys.
+//! Cases of v3lock and v3election: the responses, the errors, and the remaining keys.
 
 use bytes::Bytes;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, RangeRequest};
@@ -42,7 +42,7 @@ fn leader_of(name: &'static str) -> Step {
 }
 
 /// Returns a request for all keys in a range, with their revisions, values and leases.
-fn look(key: &'static str, end: &'static str) -> Step {
+fn range_step(key: &'static str, end: &'static str) -> Step {
     Step::Range(RangeRequest {
         key: bytes(key),
         range_end: bytes(end),
@@ -65,23 +65,23 @@ fn locks() -> Vec<Case> {
         ("lock: leases", grant(0x51)),
         ("lock: another lease", grant(0x52)),
         ("lock: unknown lease", lock("lk", 999)),
-        ("lock: nothing was written", look("lk", "lk0")),
+        ("lock: nothing was written", range_step("lk", "lk0")),
         ("lock: first", lock("lk", 0x51)),
-        ("lock: its key", look("lk/", "lk0")),
+        ("lock: its key", range_step("lk/", "lk0")),
         ("lock: another name", lock("lk/nested", 0x52)),
         ("lock: unlock", unlock("lk/51")),
         ("lock: unlock again", unlock("lk/51")),
         ("lock: unlock nothing", unlock("lk/none")),
         ("lock: unlock the other", unlock("lk/nested/52")),
         ("lock: empty name", lock("", 0x51)),
-        ("lock: of an empty name", look("/", "0")),
+        ("lock: of an empty name", range_step("/", "0")),
         (
             "lock: end of the session",
             Step::Revoke(LeaseRevokeRequest { id: 0x51 }),
         ),
         ("lock: after the end", lock("lk", 0x51)),
         ("lock: with the other", lock("lk", 0x52)),
-        ("lock: what is left", look("lk/", "lk0")),
+        ("lock: what is left", range_step("lk/", "lk0")),
     ]
 }
 
@@ -127,7 +127,7 @@ fn elections(head: i64) -> Vec<Case> {
         ("election: leader after that", leader_of("el")),
         ("election: resign of another term", resign(leader(head))),
         ("election: resign without a leader", resign(None)),
-        ("election: still there", look("el/", "el0")),
+        ("election: still there", range_step("el/", "el0")),
         ("election: resign", resign(leader(head + 1))),
         ("election: resign again", resign(leader(head + 1))),
         (

@@ -1,16 +1,12 @@
 //! Cases of the JSON gateway: both servers must return the same status and the same document,
 //! except values that always differ between two servers.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
+use testkit::TIMEOUT;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 use super::target::Release;
-
-/// Timeout of an answer.
-const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Requests, in order. Each uses the state after the previous ones. The texts of parser errors are
 /// not compared: see [`comparable`].
@@ -98,16 +94,16 @@ pub(crate) const REQUESTS: &[(&str, &str)] = &[
     ("kv/range/", "{}"),
 ];
 
-/// Sends `body` to `path`. Returns status and lines of the answer, without values that differ
+/// Sends `body` to `path`. Returns status and lines of the response, without values that differ
 /// between any two servers, or from `release` by design.
-pub(crate) async fn answer(base: &str, path: &str, body: &str, release: Release) -> String {
-    let mut answer = String::new();
+pub(crate) async fn response_text(base: &str, path: &str, body: &str, release: Release) -> String {
+    let mut response = String::new();
     let mut stream = open(base, path, body).await;
-    tokio::time::timeout(PATIENCE, stream.read_to_string(&mut answer))
+    tokio::time::timeout(TIMEOUT, stream.read_to_string(&mut response))
         .await
         .expect("an end")
-        .expect("an answer");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
+        .expect("a response");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
     // For a failed precondition, the gateway of etcd 3.4 returns 412. From 3.6 on it returns 400.
     let status = head
         .split(' ')
@@ -137,7 +133,7 @@ pub(crate) async fn lines(
     let mut lines = BufReader::new(open(base, path, body).await).lines();
     let mut found = Vec::new();
     while found.len() < count {
-        let line = tokio::time::timeout(PATIENCE, lines.next_line())
+        let line = tokio::time::timeout(TIMEOUT, lines.next_line())
             .await
             .expect("a line")
             .expect("no error");

@@ -31,16 +31,19 @@ pub(crate) enum Act {
     /// Writes a key that all watchers watch. The number is that of the watchers that receive it.
     Put(usize),
     /// Requests a progress notification.
-    Ask,
+    Request,
 }
 
 /// The steps of each case, by name. The servers have a compaction before.
 pub(crate) const SCRIPTS: &[(&str, &[Act])] = &[
-    ("no watcher", &[Act::Ask]),
-    ("a watcher", &[Act::Watch(1, From::Now), Act::Ask, Act::Ask]),
+    ("no watcher", &[Act::Request]),
+    (
+        "a watcher",
+        &[Act::Watch(1, From::Now), Act::Request, Act::Request],
+    ),
     (
         "a watcher after an event",
-        &[Act::Watch(1, From::Now), Act::Put(1), Act::Ask],
+        &[Act::Watch(1, From::Now), Act::Put(1), Act::Request],
     ),
     (
         "watchers",
@@ -48,23 +51,23 @@ pub(crate) const SCRIPTS: &[(&str, &[Act])] = &[
             Act::Watch(1, From::Now),
             Act::Watch(2, From::Now),
             Act::Put(2),
-            Act::Ask,
+            Act::Request,
         ],
     ),
     (
         "a watcher that caught up",
-        &[Act::Watch(1, From::Past), Act::Ask],
+        &[Act::Watch(1, From::Past), Act::Request],
     ),
     (
         "a watcher of what is to come",
-        &[Act::Watch(1, From::ToCome), Act::Ask],
+        &[Act::Watch(1, From::ToCome), Act::Request],
     ),
     (
         "one of them of what is to come",
         &[
             Act::Watch(1, From::Now),
             Act::Watch(2, From::ToCome),
-            Act::Ask,
+            Act::Request,
         ],
     ),
     (
@@ -72,7 +75,7 @@ pub(crate) const SCRIPTS: &[(&str, &[Act])] = &[
         &[
             Act::Watch(1, From::Now),
             Act::Watch(2, From::Compacted),
-            Act::Ask,
+            Act::Request,
         ],
     ),
     (
@@ -81,12 +84,12 @@ pub(crate) const SCRIPTS: &[(&str, &[Act])] = &[
             Act::Watch(1, From::Now),
             Act::Watch(2, From::Compacted),
             Act::Cancel(2),
-            Act::Ask,
+            Act::Request,
         ],
     ),
     (
         "a watcher that was cancelled",
-        &[Act::Watch(1, From::Now), Act::Cancel(1), Act::Ask],
+        &[Act::Watch(1, From::Now), Act::Cancel(1), Act::Request],
     ),
 ];
 
@@ -108,11 +111,11 @@ const MARK: &str = "mark";
 const MARK_ID: i64 = 1000;
 
 /// Returns the messages of a server during a script.
-pub(crate) async fn told(target: &mut Target, script: &[Act]) -> String {
+pub(crate) async fn notifications(target: &mut Target, script: &[Act]) -> String {
     let mut run = Run {
         stream: target.open_watch(),
         target,
-        said: Vec::new(),
+        output: Vec::new(),
     };
     for act in script {
         match *act {
@@ -124,18 +127,18 @@ pub(crate) async fn told(target: &mut Target, script: &[Act]) -> String {
                     run.until(|response| !response.events.is_empty()).await;
                 }
                 // The order in which the watchers receive the event is not defined.
-                let first = run.said.len() - watchers;
-                run.said[first..].sort();
+                let first = run.output.len() - watchers;
+                run.output[first..].sort();
             }
-            Act::Ask => {
+            Act::Request => {
                 run.stream
-                    .ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
+                    .send_request(RequestUnion::ProgressRequest(WatchProgressRequest {}))
                     .await;
                 run.mark().await;
             }
         }
     }
-    run.said.concat()
+    run.output.concat()
 }
 
 /// Returns the progress notifications of an idle server: watch ids and revisions. Two of three
@@ -145,7 +148,7 @@ pub(crate) async fn notices(target: &mut Target) -> BTreeSet<(i64, i64)> {
     let mut run = Run {
         stream,
         target,
-        said: Vec::new(),
+        output: Vec::new(),
     };
     for (id, progress_notify) in [(1, true), (2, false), (3, true)] {
         run.create(WatchCreateRequest {
@@ -154,22 +157,22 @@ pub(crate) async fn notices(target: &mut Target) -> BTreeSet<(i64, i64)> {
         })
         .await;
     }
-    let mut told = BTreeSet::new();
-    while told.len() < 2 {
+    let mut reported = BTreeSet::new();
+    while reported.len() < 2 {
         let response = run.stream.next().await.expect("a notice");
-        told.insert((
+        reported.insert((
             response.watch_id,
             response.header.expect("a header").revision,
         ));
     }
-    told
+    reported
 }
 
 struct Run<'a> {
     stream: Stream,
     target: &'a mut Target,
     /// All responses, except those about the mark.
-    said: Vec<String>,
+    output: Vec<String>,
 }
 
 impl Run<'_> {
@@ -196,14 +199,16 @@ impl Run<'_> {
 
     async fn create(&mut self, create: WatchCreateRequest) {
         let id = create.watch_id;
-        self.stream.ask(RequestUnion::CreateRequest(create)).await;
+        self.stream
+            .send_request(RequestUnion::CreateRequest(create))
+            .await;
         self.until(|response| response.created && response.watch_id == id)
             .await;
     }
 
     async fn cancel(&mut self, watch_id: i64) {
         self.stream
-            .ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id }))
+            .send_request(RequestUnion::CancelRequest(WatchCancelRequest { watch_id }))
             .await;
         self.until(|response| response.canceled && response.watch_id == watch_id)
             .await;
@@ -221,7 +226,7 @@ impl Run<'_> {
     async fn until(&mut self, is_last: impl Fn(&WatchResponse) -> bool) {
         loop {
             let Some(response) = self.stream.next().await else {
-                panic!("nothing came for long, after:\n{}", self.said.concat())
+                panic!("nothing came for long, after:\n{}", self.output.concat())
             };
             if response.watch_id != MARK_ID {
                 let WatchResponse {
@@ -238,7 +243,7 @@ impl Run<'_> {
                     .iter()
                     .map(|event| event.kv.as_ref().map(|kv| kv.mod_revision))
                     .collect();
-                self.said.push(format!(
+                self.output.push(format!(
                     "{watch_id} at {revision}: created {created} canceled {canceled} compacted {compact_revision} {events:?}\n"
                 ));
             }

@@ -1,19 +1,15 @@
 //! A watch stream that a test controls.
 
-use std::time::Duration;
-
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchRequest, WatchResponse};
+use testkit::TIMEOUT;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Streaming};
 
 use super::users::Signed;
-
-/// Timeout of a response.
-const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Largest number of requests that wait to be sent.
 const REQUESTS_MAX: usize = 16;
@@ -42,7 +38,7 @@ impl Stream {
         }
     }
 
-    pub(crate) async fn ask(&self, request: RequestUnion) {
+    pub(crate) async fn send_request(&self, request: RequestUnion) {
         self.requests
             .send(WatchRequest {
                 request_union: Some(request),
@@ -53,7 +49,7 @@ impl Stream {
 
     /// Returns the next response, or none after a timeout.
     pub(crate) async fn next(&mut self) -> Option<WatchResponse> {
-        tokio::time::timeout(PATIENCE, self.response()).await.ok()
+        tokio::time::timeout(TIMEOUT, self.response()).await.ok()
     }
 
     async fn response(&mut self) -> WatchResponse {

@@ -19,7 +19,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use super::target::answer;
+use super::target::response_text;
 
 /// A request to the Auth service, or a change of the user for the next requests.
 #[derive(Clone, Debug)]
@@ -92,41 +92,41 @@ impl Users {
     /// Runs a step, like [`super::target::Target::run`].
     pub(crate) async fn run(&mut self, step: &AuthStep) -> String {
         let auth = &mut self.auth;
-        macro_rules! ask {
+        macro_rules! send {
             ($method:ident, $request:expr) => {
-                answer(auth.$method($request).await, |answered| {
-                    &mut answered.header
+                response_text(auth.$method($request).await, |responded| {
+                    &mut responded.header
                 })
             };
         }
         let text = str::to_owned;
         match *step {
             AuthStep::As(user) => {
-                let stranger = || AsciiMetadataValue::from_static("a token that is none");
+                let outsider = || AsciiMetadataValue::from_static("a token that is none");
                 self.sign_as(Some(
-                    self.tokens.get(user).cloned().unwrap_or_else(stranger),
+                    self.tokens.get(user).cloned().unwrap_or_else(outsider),
                 ))
             }
             AuthStep::AsNobody => self.sign_as(None),
             AuthStep::Authenticate(name, password) => {
-                let mut answered = auth
+                let mut responded = auth
                     .authenticate(AuthenticateRequest {
                         name: text(name),
                         password: text(password),
                     })
                     .await;
-                if let Ok(answered) = &mut answered {
-                    let token = std::mem::take(&mut answered.get_mut().token);
+                if let Ok(responded) = &mut responded {
+                    let token = std::mem::take(&mut responded.get_mut().token);
                     self.tokens
                         .insert(name, token.parse().expect("a token is text"));
                 }
-                answer(answered, |authenticated| &mut authenticated.header)
+                response_text(responded, |authenticated| &mut authenticated.header)
             }
-            AuthStep::Enable => ask!(auth_enable, AuthEnableRequest {}),
-            AuthStep::Disable => ask!(auth_disable, AuthDisableRequest {}),
-            AuthStep::Status => ask!(auth_status, AuthStatusRequest {}),
+            AuthStep::Enable => send!(auth_enable, AuthEnableRequest {}),
+            AuthStep::Disable => send!(auth_disable, AuthDisableRequest {}),
+            AuthStep::Status => send!(auth_status, AuthStatusRequest {}),
             AuthStep::UserAdd(name, password) => {
-                ask!(
+                send!(
                     user_add,
                     AuthUserAddRequest {
                         name: text(name),
@@ -137,7 +137,7 @@ impl Users {
             }
             AuthStep::UserAddWithoutPassword(name) => {
                 let options = Some(UserAddOptions { no_password: true });
-                ask!(
+                send!(
                     user_add,
                     AuthUserAddRequest {
                         name: text(name),
@@ -147,14 +147,14 @@ impl Users {
                 )
             }
             AuthStep::UserDelete(name) => {
-                ask!(user_delete, AuthUserDeleteRequest { name: text(name) })
+                send!(user_delete, AuthUserDeleteRequest { name: text(name) })
             }
-            AuthStep::UserGet(name) => ask!(user_get, AuthUserGetRequest { name: text(name) }),
-            AuthStep::UserList => ask!(user_list, AuthUserListRequest {}),
+            AuthStep::UserGet(name) => send!(user_get, AuthUserGetRequest { name: text(name) }),
+            AuthStep::UserList => send!(user_list, AuthUserListRequest {}),
             AuthStep::UserChangePassword(name, password) => {
                 let name = text(name);
                 let password = text(password);
-                ask!(
+                send!(
                     user_change_password,
                     AuthUserChangePasswordRequest {
                         name,
@@ -164,7 +164,7 @@ impl Users {
                 )
             }
             AuthStep::UserGrantRole(user, role) => {
-                ask!(
+                send!(
                     user_grant_role,
                     AuthUserGrantRoleRequest {
                         user: text(user),
@@ -173,7 +173,7 @@ impl Users {
                 )
             }
             AuthStep::UserRevokeRole(name, role) => {
-                ask!(
+                send!(
                     user_revoke_role,
                     AuthUserRevokeRoleRequest {
                         name: text(name),
@@ -181,19 +181,19 @@ impl Users {
                     }
                 )
             }
-            AuthStep::RoleAdd(name) => ask!(role_add, AuthRoleAddRequest { name: text(name) }),
+            AuthStep::RoleAdd(name) => send!(role_add, AuthRoleAddRequest { name: text(name) }),
             AuthStep::RoleDelete(role) => {
-                ask!(role_delete, AuthRoleDeleteRequest { role: text(role) })
+                send!(role_delete, AuthRoleDeleteRequest { role: text(role) })
             }
-            AuthStep::RoleGet(role) => ask!(role_get, AuthRoleGetRequest { role: text(role) }),
-            AuthStep::RoleList => ask!(role_list, AuthRoleListRequest {}),
+            AuthStep::RoleGet(role) => send!(role_get, AuthRoleGetRequest { role: text(role) }),
+            AuthStep::RoleList => send!(role_list, AuthRoleListRequest {}),
             AuthStep::RoleGrant(name, perm_type, key, range_end) => {
                 let perm = Some(Permission {
                     perm_type,
                     key: key.into(),
                     range_end: range_end.into(),
                 });
-                ask!(
+                send!(
                     role_grant_permission,
                     AuthRoleGrantPermissionRequest {
                         name: text(name),
@@ -204,7 +204,7 @@ impl Users {
             AuthStep::RoleRevoke(role, key, range_end) => {
                 let key = key.into();
                 let range_end = range_end.into();
-                ask!(
+                send!(
                     role_revoke_permission,
                     AuthRoleRevokePermissionRequest {
                         role: text(role),

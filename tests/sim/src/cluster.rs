@@ -12,21 +12,21 @@ use consensus::{Error, SimProcess};
 use model::MemberId;
 use node::{Failure, Handle, Member, Node};
 use parking_lot::Mutex;
+use testkit::Rng;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 use wal::{Fault, SurvivingWrites};
 
-use crate::connection::place_of;
+use crate::connection::node_of;
 use crate::disk::{Disk, HEALTHY};
-use crate::member::{self, Site};
-use crate::network::{Network, Place};
-use crate::rng::Rng;
+use crate::member::{self, MemberSetup};
+use crate::network::{Network, NodeIndex};
 use crate::store::Store;
 use crate::trace::{Trace, trace, violation};
 
 /// Cause of a member's death.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Death {
+pub(crate) enum ExitCause {
     /// Its process is killed. All its writes survive in the system's cache.
     Killed,
     /// Its machine loses power. Unsynced writes survive by chance, or not at all.
@@ -37,7 +37,7 @@ pub(crate) enum Death {
 #[derive(Clone)]
 pub(crate) struct Process {
     pub(crate) handle: Handle,
-    pub(crate) life: SimProcess,
+    pub(crate) incarnation: SimProcess,
     pub(crate) disk: Disk,
     /// Becomes true when the member dies.
     is_dead: watch::Receiver<bool>,
@@ -52,9 +52,9 @@ impl Process {
 }
 
 struct Slot {
-    site: Site,
+    setup: MemberSetup,
     /// Number of starts.
-    lives: u64,
+    incarnations: u64,
     running: Option<Running>,
     /// Kind of the power failure that follows the next fault of the disk.
     planned_cut: Option<SurvivingWrites>,
@@ -65,8 +65,8 @@ struct Slot {
 }
 
 struct Running {
-    life: SimProcess,
-    death: watch::Sender<bool>,
+    incarnation: SimProcess,
+    exit_cause: watch::Sender<bool>,
     /// The running member. Absent while it starts.
     process: Option<Process>,
     stop: Option<oneshot::Sender<()>>,
@@ -75,7 +75,7 @@ struct Running {
 /// The cluster. Clones share its state.
 #[derive(Clone)]
 pub(crate) struct Cluster {
-    slots: Arc<Mutex<BTreeMap<Place, Slot>>>,
+    slots: Arc<Mutex<BTreeMap<NodeIndex, Slot>>>,
     pub(crate) network: Network,
     pub(crate) trace: Trace,
     seed: u64,
@@ -83,7 +83,7 @@ pub(crate) struct Cluster {
 
 /// Failure of a request to a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Unanswered {
+pub(crate) enum NoResponse {
     /// The request has no effect, now or later.
     Refused(String),
     /// The outcome is unknown: the request may have had its effect, or may still have it.
@@ -102,36 +102,36 @@ impl Cluster {
     }
 
     /// Adds a member that was never started.
-    pub(crate) fn add(&self, site: Site) {
-        let place = site.place;
+    pub(crate) fn add(&self, setup: MemberSetup) {
+        let node = setup.node;
         let slot = Slot {
-            site,
-            lives: 0,
+            setup,
+            incarnations: 0,
             running: None,
             planned_cut: None,
             earlier: None,
             may_be_removed: false,
         };
-        self.slots.lock().insert(place, slot);
+        self.slots.lock().insert(node, slot);
     }
 
-    pub(crate) fn places(&self) -> Vec<Place> {
+    pub(crate) fn nodes(&self) -> Vec<NodeIndex> {
         self.slots.lock().keys().copied().collect()
     }
 
     /// Returns the members that run and accept requests.
-    pub(crate) fn processes(&self) -> Vec<(Place, Process)> {
+    pub(crate) fn processes(&self) -> Vec<(NodeIndex, Process)> {
         let slots = self.slots.lock();
         let running = slots
             .iter()
-            .filter_map(|(place, slot)| Some((*place, slot.running.as_ref()?.process.clone()?)));
+            .filter_map(|(node, slot)| Some((*node, slot.running.as_ref()?.process.clone()?)));
         running.collect()
     }
 
-    pub(crate) fn process(&self, place: Place) -> Option<Process> {
+    pub(crate) fn process(&self, node: NodeIndex) -> Option<Process> {
         self.slots
             .lock()
-            .get(&place)?
+            .get(&node)?
             .running
             .as_ref()?
             .process
@@ -149,88 +149,88 @@ impl Cluster {
     }
 
     /// Returns the voters and their ids, according to [`Self::members`].
-    pub(crate) fn voters(&self) -> BTreeMap<Place, MemberId> {
+    pub(crate) fn voters(&self) -> BTreeMap<NodeIndex, MemberId> {
         let voters = self.members().into_iter().filter(|member| member.votes);
         voters
-            .filter_map(|member| Some((place_of(member.info.peer_urls.first()?), member.id)))
+            .filter_map(|member| Some((node_of(member.info.peer_urls.first()?), member.id)))
             .collect()
     }
 
     /// Allows the other members to remove a member.
-    pub(crate) fn expect_removal(&self, place: Place) {
-        if let Some(slot) = self.slots.lock().get_mut(&place) {
+    pub(crate) fn expect_removal(&self, node: NodeIndex) {
+        if let Some(slot) = self.slots.lock().get_mut(&node) {
             slot.may_be_removed = true;
         }
     }
 
     /// Kills a member and removes it from the simulation for ever.
-    pub(crate) fn retire(&self, place: Place) {
-        self.kill(place, Death::Killed);
-        self.slots.lock().remove(&place);
-        trace!(self.trace, "{place} has left for ever");
+    pub(crate) fn retire(&self, node: NodeIndex) {
+        self.kill(node, ExitCause::Killed);
+        self.slots.lock().remove(&node);
+        trace!(self.trace, "{node} has left for ever");
     }
 
-    pub(crate) fn is_down(&self, place: Place) -> bool {
+    pub(crate) fn is_down(&self, node: NodeIndex) -> bool {
         self.slots
             .lock()
-            .get(&place)
+            .get(&node)
             .is_some_and(|slot| slot.running.is_none())
     }
 
-    pub(crate) fn disk(&self, place: Place) -> Option<Disk> {
+    pub(crate) fn disk(&self, node: NodeIndex) -> Option<Disk> {
         self.slots
             .lock()
-            .get(&place)
-            .map(|slot| slot.site.disk.clone())
+            .get(&node)
+            .map(|slot| slot.setup.disk.clone())
     }
 
-    pub(crate) fn disks(&self) -> Vec<(Place, Disk)> {
+    pub(crate) fn disks(&self) -> Vec<(NodeIndex, Disk)> {
         self.slots
             .lock()
             .iter()
-            .map(|(place, slot)| (*place, slot.site.disk.clone()))
+            .map(|(node, slot)| (*node, slot.setup.disk.clone()))
             .collect()
     }
 
     /// Returns the running member with this id.
-    pub(crate) fn place_of(&self, id: MemberId) -> Option<Place> {
+    pub(crate) fn node_of(&self, id: MemberId) -> Option<NodeIndex> {
         let processes = self.processes().into_iter();
         processes
             .filter(|(_, process)| process.handle.header().member_id == id)
-            .map(|(place, _)| place)
+            .map(|(node, _)| node)
             .next()
     }
 
     /// Starts a member, unless it runs.
-    pub(crate) fn start(&self, place: Place) {
+    pub(crate) fn start(&self, node: NodeIndex) {
         let mut slots = self.slots.lock();
-        let Some(slot) = slots.get_mut(&place).filter(|slot| slot.running.is_none()) else {
+        let Some(slot) = slots.get_mut(&node).filter(|slot| slot.running.is_none()) else {
             return;
         };
-        slot.lives += 1;
-        slot.earlier = Some((slot.site.disk.copy(), slot.site.store.copy()));
-        let number = slot.lives;
-        let chance = Rng::for_part(self.seed, &format!("life {place}.{number}")).next();
-        let life = SimProcess::with_clock(chance, slot.site.clock);
-        let (death, is_dead) = watch::channel(false);
+        slot.incarnations += 1;
+        slot.earlier = Some((slot.setup.disk.copy(), slot.setup.store.copy()));
+        let number = slot.incarnations;
+        let chance = Rng::for_part(self.seed, &format!("life {node}.{number}")).next_u64();
+        let incarnation = SimProcess::with_clock(chance, slot.setup.clock);
+        let (exit_cause, is_dead) = watch::channel(false);
         let (stop, stopped) = oneshot::channel();
         slot.running = Some(Running {
-            life: life.clone(),
-            death,
+            incarnation: incarnation.clone(),
+            exit_cause,
             process: None,
             stop: Some(stop),
         });
-        let site = slot.site.clone();
+        let setup = slot.setup.clone();
         drop(slots);
-        trace!(self.trace, "{place} starts, number {number}");
+        trace!(self.trace, "{node} starts, number {number}");
         let cluster = self.clone();
-        let living = life.clone();
-        let lived =
-            life.spawn(async move { cluster.live(site, number, living, is_dead, stopped).await });
+        let living = incarnation.clone();
+        let lived = incarnation
+            .spawn(async move { cluster.live(setup, number, living, is_dead, stopped).await });
         let cluster = self.clone();
         tokio::spawn(async move {
             if let Ok(ended) = lived.await {
-                cluster.ended(place, number, &ended);
+                cluster.ended(node, number, &ended);
             }
         });
     }
@@ -238,29 +238,32 @@ impl Cluster {
     /// Runs a member until it ends by itself. Returns the reason.
     async fn live(
         &self,
-        site: Site,
+        setup: MemberSetup,
         number: u64,
-        life: SimProcess,
+        incarnation: SimProcess,
         is_dead: watch::Receiver<bool>,
         stopped: oneshot::Receiver<()>,
     ) -> String {
-        let place = site.place;
-        let mut node: Node = match member::start(&site, self.network.clone(), life.clone()).await {
-            Ok(node) => node,
-            Err(failure) => {
-                self.set_data_aside(place, &failure);
-                return format!("start failed: {failure}");
-            }
-        };
+        let node_index = setup.node;
+        let mut node: Node =
+            match member::start(&setup, self.network.clone(), incarnation.clone()).await {
+                Ok(node) => node,
+                Err(failure) => {
+                    self.set_data_aside(node_index, &failure);
+                    return format!("start failed: {failure}");
+                }
+            };
         let process = Process {
             handle: node.handle(),
-            life: life.clone(),
-            disk: site.disk.clone(),
+            incarnation: incarnation.clone(),
+            disk: setup.disk.clone(),
             is_dead,
         };
         {
             let mut slots = self.slots.lock();
-            let slot = slots.get_mut(&place).filter(|slot| slot.lives == number);
+            let slot = slots
+                .get_mut(&node_index)
+                .filter(|slot| slot.incarnations == number);
             let Some(running) = slot.and_then(|slot| slot.running.as_mut()) else {
                 return "replaced by a later start".to_owned();
             };
@@ -268,13 +271,13 @@ impl Cluster {
         }
         trace!(
             self.trace,
-            "{place} runs at revision {}",
+            "{node_index} runs at revision {}",
             node.handle().revision()
         );
         tokio::select! {
             biased;
             failure = node.failed() => {
-                self.set_data_aside(place, &failure);
+                self.set_data_aside(node_index, &failure);
                 format!("failed: {failure}")
             }
             _ = stopped => match node.stop().await {
@@ -286,11 +289,11 @@ impl Cluster {
 
     /// Gives a member empty disks if its error says that its data are useless, as the program does.
     /// It is a violation if the member had no reason to give its data up.
-    fn set_data_aside(&self, place: Place, end: &Failure) {
+    fn set_data_aside(&self, node: NodeIndex, end: &Failure) {
         let mut slots = self.slots.lock();
-        let has_others = |slot: &&mut Slot| slot.site.members.len() > 1;
+        let has_others = |slot: &&mut Slot| slot.setup.members.len() > 1;
         let Some(slot) = slots
-            .get_mut(&place)
+            .get_mut(&node)
             .filter(has_others)
             .filter(|_| end.is_departure())
         else {
@@ -298,143 +301,146 @@ impl Cluster {
         };
         let is_due = match end {
             Failure::Dismissed { .. } | Failure::Consensus(Error::Removed) => slot.may_be_removed,
-            Failure::Consensus(Error::LostLog(_)) => slot.site.disk.is_copy,
-            Failure::Consensus(Error::OtherFounders(_) | Error::Succeeded(_)) => true,
+            Failure::Consensus(Error::LostLog(_)) => slot.setup.disk.is_copy,
+            Failure::Consensus(Error::OtherInitialMembers(_) | Error::Succeeded(_)) => true,
             _ => false,
         };
         if !is_due {
             violation!(
                 self.trace,
                 "member identity",
-                "{place} gives up its data: {end}"
+                "{node} gives up its data: {end}"
             );
         }
         slot.empty(self.seed);
-        slot.site.has_left = true;
+        slot.setup.has_left = true;
     }
 
     /// Handles a member that ended by itself.
-    fn ended(&self, place: Place, number: u64, why: &str) {
+    fn ended(&self, node: NodeIndex, number: u64, why: &str) {
         let planned = {
             let mut slots = self.slots.lock();
-            let Some(slot) = slots.get_mut(&place).filter(|slot| slot.lives == number) else {
+            let Some(slot) = slots
+                .get_mut(&node)
+                .filter(|slot| slot.incarnations == number)
+            else {
                 return;
             };
             slot.planned_cut.take()
         };
-        trace!(self.trace, "{place} ended: {why}");
-        self.kill(place, planned.map_or(Death::Killed, Death::PowerCut));
+        trace!(self.trace, "{node} ended: {why}");
+        self.kill(node, planned.map_or(ExitCause::Killed, ExitCause::PowerCut));
     }
 
     /// Kills a member at once.
-    pub(crate) fn kill(&self, place: Place, death: Death) {
+    pub(crate) fn kill(&self, node: NodeIndex, exit_cause: ExitCause) {
         let mut slots = self.slots.lock();
-        let Some(slot) = slots.get_mut(&place) else {
+        let Some(slot) = slots.get_mut(&node) else {
             return;
         };
         let Some(running) = slot.running.take() else {
             return;
         };
         slot.planned_cut = None;
-        slot.site.disk.set_pace(HEALTHY);
-        match death {
-            Death::Killed => slot.site.disk.fs.restart(),
-            Death::PowerCut(survival) => slot.site.disk.fs.power_cycle(survival),
+        slot.setup.disk.set_pace(HEALTHY);
+        match exit_cause {
+            ExitCause::Killed => slot.setup.disk.fs.restart(),
+            ExitCause::PowerCut(survival) => slot.setup.disk.fs.power_cycle(survival),
         }
         drop(slots);
-        trace!(self.trace, "{place} dies: {death:?}");
-        self.network.serve(place, None);
-        running.death.send_replace(true);
-        running.life.end();
+        trace!(self.trace, "{node} dies: {exit_cause:?}");
+        self.network.serve(node, None);
+        running.exit_cause.send_replace(true);
+        running.incarnation.end();
     }
 
     /// Makes a member's disk fail after a number of calls. The fault ends the process.
     pub(crate) fn fail_disk(
         &self,
-        place: Place,
+        node: NodeIndex,
         after: u64,
         fault: Fault,
         survival: SurvivingWrites,
     ) {
         let mut slots = self.slots.lock();
-        let Some(slot) = slots.get_mut(&place) else {
+        let Some(slot) = slots.get_mut(&node) else {
             return;
         };
         if fault == Fault::PowerCut {
             slot.planned_cut = Some(survival);
         }
-        slot.site.disk.fs.fail_after(after, fault);
+        slot.setup.disk.fs.fail_after(after, fault);
     }
 
     /// Repairs all disks.
     pub(crate) fn repair_disks(&self) {
         for slot in self.slots.lock().values_mut() {
             // This does not undo a power failure that has begun.
-            slot.site.disk.fs.heal();
-            slot.site.disk.set_pace(HEALTHY);
-            slot.site.store.repair();
+            slot.setup.disk.fs.heal();
+            slot.setup.disk.set_pace(HEALTHY);
+            slot.setup.store.repair();
         }
     }
 
     /// Requests an orderly stop of a member.
-    pub(crate) fn stop(&self, place: Place) {
+    pub(crate) fn stop(&self, node: NodeIndex) {
         let mut slots = self.slots.lock();
         let stop = slots
-            .get_mut(&place)
+            .get_mut(&node)
             .and_then(|slot| slot.running.as_mut())
             .and_then(|running| running.stop.take());
         if let Some(stop) = stop {
-            trace!(self.trace, "{place} is asked to stop");
+            trace!(self.trace, "{node} is asked to stop");
             // The member may have ended already.
             let _ = stop.send(());
         }
     }
 
     /// Sends a request to a member, as a client does. Returns when the member answers or dies, or
-    /// after `patience`.
+    /// after `time_limit`.
     ///
     /// # Errors
     ///
-    /// [`Unanswered`].
-    pub(crate) async fn ask<T, F>(
+    /// [`NoResponse`].
+    pub(crate) async fn send_request<T, F>(
         &self,
-        place: Place,
-        patience: Duration,
-        question: impl FnOnce(Handle) -> F,
-    ) -> Result<T, Unanswered>
+        node: NodeIndex,
+        time_limit: Duration,
+        request: impl FnOnce(Handle) -> F,
+    ) -> Result<T, NoResponse>
     where
         F: Future<Output = Result<T, node::Error>>,
     {
-        let Some(process) = self.process(place) else {
-            return Err(Unanswered::Refused("not running".to_owned()));
+        let Some(process) = self.process(node) else {
+            return Err(NoResponse::Refused("not running".to_owned()));
         };
-        let answer = process.life.run(question(process.handle.clone()));
+        let response = process.incarnation.run(request(process.handle.clone()));
         tokio::select! {
             biased;
-            () = process.died() => Err(Unanswered::Unknown("died".to_owned())),
-            answer = timeout(patience, answer) => match answer {
-                Ok(Ok(answer)) => Ok(answer),
-                Ok(Err(error)) => Err(self.unanswered(&error)),
-                Err(_elapsed) => Err(Unanswered::Unknown("timeout".to_owned())),
+            () = process.died() => Err(NoResponse::Unknown("died".to_owned())),
+            response = timeout(time_limit, response) => match response {
+                Ok(Ok(response)) => Ok(response),
+                Ok(Err(error)) => Err(self.unacknowledged(&error)),
+                Err(_elapsed) => Err(NoResponse::Unknown("timeout".to_owned())),
             },
         }
     }
 
-    fn unanswered(&self, error: &node::Error) -> Unanswered {
+    fn unacknowledged(&self, error: &node::Error) -> NoResponse {
         match error {
             node::Error::Rejected(_)
             | node::Error::Invalid(_)
             | node::Error::KeyReused
             | node::Error::LimitReached(_)
             | node::Error::PasswordTooLong
-            | node::Error::VerifyOnly => Unanswered::Refused(error.to_string()),
+            | node::Error::VerifyOnly => NoResponse::Refused(error.to_string()),
             node::Error::Unavailable(unavailable) if unavailable.outcome_unknown() => {
-                Unanswered::Unknown(error.to_string())
+                NoResponse::Unknown(error.to_string())
             }
-            node::Error::Unavailable(_) => Unanswered::Refused(error.to_string()),
+            node::Error::Unavailable(_) => NoResponse::Refused(error.to_string()),
             node::Error::Fault => {
                 violation!(self.trace, "reads", "a member could not read its store");
-                Unanswered::Unknown(error.to_string())
+                NoResponse::Unknown(error.to_string())
             }
         }
     }
@@ -443,17 +449,17 @@ impl Cluster {
 /// Faults that a member survives: pauses, and stores that are lost, are full or fail.
 impl Cluster {
     /// Pauses a member for some time. Then it continues where it was.
-    pub(crate) fn pause(&self, place: Place, time: Duration) {
+    pub(crate) fn pause(&self, node: NodeIndex, time: Duration) {
         let slots = self.slots.lock();
-        let Some(running) = slots.get(&place).and_then(|slot| slot.running.as_ref()) else {
+        let Some(running) = slots.get(&node).and_then(|slot| slot.running.as_ref()) else {
             return;
         };
-        trace!(self.trace, "{place} is paused for {time:?}");
-        let life = running.life.clone();
-        life.pause();
+        trace!(self.trace, "{node} is paused for {time:?}");
+        let incarnation = running.incarnation.clone();
+        incarnation.pause();
         tokio::spawn(async move {
             sleep(time).await;
-            life.resume();
+            incarnation.resume();
         });
     }
 
@@ -465,43 +471,43 @@ impl Cluster {
             .values()
             .filter_map(|slot| slot.running.as_ref())
         {
-            running.life.resume();
+            running.incarnation.resume();
         }
     }
 
     /// Deletes all but the first `records` of the store of a stopped member. A member without a
     /// complete log keeps its store, because it could not get another one.
-    pub(crate) fn lose_store(&self, place: Place, records: usize) {
+    pub(crate) fn lose_store(&self, node: NodeIndex, records: usize) {
         let mut slots = self.slots.lock();
-        let Some(slot) = slots.get_mut(&place).filter(|slot| slot.running.is_none()) else {
+        let Some(slot) = slots.get_mut(&node).filter(|slot| slot.running.is_none()) else {
             return;
         };
-        if slot.site.disk.written().is_some_and(|log| log.reaches(0)) {
+        if slot.setup.disk.written().is_some_and(|log| log.reaches(0)) {
             trace!(
                 self.trace,
-                "{place} has lost its store except {records} records"
+                "{node} has lost its store except {records} records"
             );
-            slot.site.store = slot.site.store.cut_to(records);
+            slot.setup.store = slot.setup.store.cut_to(records);
         }
     }
 
     /// Makes a member's store full, until all disks are repaired.
-    pub(crate) fn fill_store(&self, place: Place) {
-        if let Some(slot) = self.slots.lock().get(&place) {
-            trace!(self.trace, "the store of {place} is full");
-            slot.site.store.fill();
+    pub(crate) fn fill_store(&self, node: NodeIndex) {
+        if let Some(slot) = self.slots.lock().get(&node) {
+            trace!(self.trace, "the store of {node} is full");
+            slot.setup.store.fill();
         }
     }
 
     /// Makes the next write to a member's store fail after a number of partitions. The fault ends
     /// the member, and its machine then loses power.
-    pub(crate) fn fail_store(&self, place: Place, partitions: usize, survival: SurvivingWrites) {
-        if let Some(slot) = self.slots.lock().get_mut(&place) {
+    pub(crate) fn fail_store(&self, node: NodeIndex, partitions: usize, survival: SurvivingWrites) {
+        if let Some(slot) = self.slots.lock().get_mut(&node) {
             trace!(
                 self.trace,
-                "the store of {place} fails after {partitions} partitions, then its power: {survival:?}"
+                "the store of {node} fails after {partitions} partitions, then its power: {survival:?}"
             );
-            slot.site.store.fail_after(partitions);
+            slot.setup.store.fail_after(partitions);
             slot.planned_cut = Some(survival);
         }
     }

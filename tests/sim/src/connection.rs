@@ -18,22 +18,22 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use transport::{
-    Absent, Answer, CallError, Dialer, Peer, PeerCall, PeerReply, Requests, Responses,
+    Absent, CallError, Dialer, Peer, PeerCall, PeerReply, Requests, ResponseFuture, Responses,
 };
 
 use crate::message::Message;
-use crate::network::{Fate, Frame, Network, Place, Server};
+use crate::network::{Frame, FrameOutcome, Network, NodeIndex, Server};
 
 /// Largest number of frames in transit in one direction of a stream.
 const WINDOW: usize = 64;
 
 /// Returns the peer URL of a member.
-pub(crate) fn url(place: Place) -> String {
-    format!("http://m{place}:2380")
+pub(crate) fn url(node: NodeIndex) -> String {
+    format!("http://m{node}:2380")
 }
 
 /// Returns the member with this peer URL.
-pub(crate) fn place_of(url: &str) -> Place {
+pub(crate) fn node_of(url: &str) -> NodeIndex {
     let host = url.trim_start_matches("http://m").trim_end_matches(":2380");
     host.parse().expect("an address that the simulation gave")
 }
@@ -42,18 +42,18 @@ pub(crate) fn place_of(url: &str) -> Place {
 #[derive(Clone)]
 pub(crate) struct SimDialer {
     pub(crate) network: Network,
-    pub(crate) from: Place,
-    pub(crate) life: SimProcess,
+    pub(crate) from: NodeIndex,
+    pub(crate) incarnation: SimProcess,
 }
 
 impl Dialer for SimDialer {
     fn dial(&self, urls: &[String]) -> Arc<dyn Peer> {
-        let to = place_of(urls.first().expect("a member has an address"));
+        let to = node_of(urls.first().expect("a member has an address"));
         Arc::new(Connection {
             network: self.network.clone(),
             from: self.from,
             to,
-            life: self.life.clone(),
+            incarnation: self.incarnation.clone(),
         })
     }
 }
@@ -61,10 +61,10 @@ impl Dialer for SimDialer {
 #[derive(Clone)]
 struct Connection {
     network: Network,
-    from: Place,
-    to: Place,
+    from: NodeIndex,
+    to: NodeIndex,
     /// The calling process.
-    life: SimProcess,
+    incarnation: SimProcess,
 }
 
 /// Functions of one kind of call: they describe its messages to observers, and run it at the called
@@ -73,12 +73,12 @@ struct Exchange<Q, R> {
     name: &'static str,
     /// Whether the protocol must tolerate a second delivery.
     may_double: bool,
-    asked: for<'a> fn(&'a Q) -> Message<'a>,
-    answered: for<'a> fn(&'a Q, &'a R) -> Message<'a>,
-    serve: fn(&dyn Peer, Q, Duration) -> Answer<R>,
+    requests: for<'a> fn(&'a Q) -> Message<'a>,
+    completed: for<'a> fn(&'a Q, &'a R) -> Message<'a>,
+    serve: fn(&dyn Peer, Q, Duration) -> ResponseFuture<R>,
 }
 
-fn asked(call: &PeerCall) -> Message<'_> {
+fn requests(call: &PeerCall) -> Message<'_> {
     match call {
         PeerCall::Heartbeat(request) => Message::Heartbeat(request),
         PeerCall::Vote(request) => Message::Vote(request),
@@ -87,14 +87,14 @@ fn asked(call: &PeerCall) -> Message<'_> {
     }
 }
 
-fn answered<'a>(call: &'a PeerCall, reply: &'a PeerReply) -> Message<'a> {
+fn completed<'a>(call: &'a PeerCall, reply: &'a PeerReply) -> Message<'a> {
     match (call, reply) {
-        (_, PeerReply::Heartbeat(response)) => Message::HeartbeatAnswer(response),
+        (_, PeerReply::Heartbeat(response)) => Message::HeartbeatResponse(response),
         (PeerCall::Vote(request), PeerReply::Vote(response)) => {
-            Message::VoteAnswer(request, response)
+            Message::VoteResponse(request, response)
         }
-        (_, PeerReply::PreVote(response)) => Message::PreVoteAnswer(response),
-        (other, _) => Message::OtherAnswer(other.name()),
+        (_, PeerReply::PreVote(response)) => Message::PreVoteResponse(response),
+        (other, _) => Message::OtherResponse(other.name()),
     }
 }
 
@@ -107,7 +107,12 @@ fn refused() -> CallError {
 }
 
 impl Connection {
-    fn ask<Q, R>(&self, request: Q, patience: Duration, exchange: Exchange<Q, R>) -> Answer<R>
+    fn send_request<Q, R>(
+        &self,
+        request: Q,
+        time_limit: Duration,
+        exchange: Exchange<Q, R>,
+    ) -> ResponseFuture<R>
     where
         Q: Clone + Send + Sync + 'static,
         R: Send + Sync + 'static,
@@ -115,14 +120,22 @@ impl Connection {
         let connection = self.clone();
         async move {
             let network = &connection.network;
-            network.sent(connection.from, connection.to, &(exchange.asked)(&request));
+            network.sent(
+                connection.from,
+                connection.to,
+                &(exchange.requests)(&request),
+            );
             let name = exchange.name;
-            let answer = timeout(patience, connection.deliver(request, patience, exchange)).await;
-            let answer = answer.unwrap_or(Err(CallError::Timeout));
-            if answer.is_err() {
+            let response = timeout(
+                time_limit,
+                connection.deliver(request, time_limit, exchange),
+            )
+            .await;
+            let response = response.unwrap_or(Err(CallError::Timeout));
+            if response.is_err() {
                 network.sent(connection.from, connection.to, &Message::Failed(name));
             }
-            answer
+            response
         }
         .boxed()
     }
@@ -130,26 +143,26 @@ impl Connection {
     async fn deliver<Q, R>(
         &self,
         request: Q,
-        patience: Duration,
+        timeout: Duration,
         exchange: Exchange<Q, R>,
     ) -> Result<R, CallError>
     where
         Q: Clone + Send + Sync + 'static,
         R: Send + Sync + 'static,
     {
-        let Fate::Arrives { after, again_after } =
-            self.network.fate(self.from, self.to, Frame::Call)
+        let FrameOutcome::Arrives { after, again_after } =
+            self.network.frame_outcome(self.from, self.to, Frame::Call)
         else {
             return pending().await;
         };
         if let Some(after) = again_after.filter(|_| exchange.may_double) {
             let connection = self.clone();
             let request = request.clone();
-            self.life.spawn(async move {
+            self.incarnation.spawn(async move {
                 sleep(after).await;
                 if let Some(server) = connection.network.server(connection.to) {
-                    server.life.spawn(async move {
-                        (exchange.serve)(&*server.peer, request, patience)
+                    server.incarnation.spawn(async move {
+                        (exchange.serve)(&*server.peer, request, timeout)
                             .await
                             .map(drop)
                     });
@@ -160,34 +173,37 @@ impl Connection {
         let server = self.network.server(self.to).ok_or_else(refused)?;
         let connection = self.clone();
         let peer = server.peer;
-        let answer = server.life.spawn(async move {
-            let answer = (exchange.serve)(&*peer, request.clone(), patience).await?;
+        let response = server.incarnation.spawn(async move {
+            let response = (exchange.serve)(&*peer, request.clone(), timeout).await?;
             connection.network.sent(
                 connection.to,
                 connection.from,
-                &(exchange.answered)(&request, &answer),
+                &(exchange.completed)(&request, &response),
             );
-            Ok(answer)
+            Ok(response)
         });
-        let answer = answer.await.map_err(|_died| broken())?;
-        match self.network.fate(self.to, self.from, Frame::Answer) {
-            Fate::Arrives { after, .. } => sleep(after).await,
-            Fate::Lost => pending().await,
+        let response = response.await.map_err(|_died| broken())?;
+        match self
+            .network
+            .frame_outcome(self.to, self.from, Frame::Response)
+        {
+            FrameOutcome::Arrives { after, .. } => sleep(after).await,
+            FrameOutcome::Lost => pending().await,
         }
-        answer
+        response
     }
 
     /// Sends a stream of requests to the called member. The task returns whether the connection
     /// broke.
-    fn carry<Q: Send + 'static>(
+    fn transmit<Q: Send + 'static>(
         &self,
         requests: Requests<Q>,
-        patience: Duration,
+        timeout: Duration,
         sent: impl Fn(&Network, &Q) + Send + 'static,
     ) -> (Requests<Q>, JoinHandle<bool>) {
         let (sender, carried) = mpsc::channel::<(Instant, Q)>(WINDOW);
         let connection = self.clone();
-        let carrying = self.life.spawn(async move {
+        let carrying = self.incarnation.spawn(async move {
             let mut requests = requests;
             let mut last = Instant::now();
             while let Some(request) = requests.next().await {
@@ -196,7 +212,7 @@ impl Connection {
                 let to = connection.to;
                 let arrival = connection
                     .network
-                    .arrival(from, to, Frame::Call, last, patience)
+                    .arrival(from, to, Frame::Call, last, timeout)
                     .await;
                 let Ok(arrival) = arrival else { return true };
                 last = arrival;
@@ -213,7 +229,7 @@ impl Connection {
     async fn respond<R: Send + 'static>(
         self,
         mut responses: Responses<R>,
-        patience: Duration,
+        timeout: Duration,
         back: mpsc::Sender<(Instant, Option<Result<R, CallError>>)>,
         shown: for<'a> fn(&'a R) -> Message<'a>,
     ) {
@@ -226,7 +242,7 @@ impl Connection {
             let is_end = !matches!(response, Some(Ok(_)));
             let arrival = self
                 .network
-                .arrival(self.to, self.from, Frame::Answer, last, patience)
+                .arrival(self.to, self.from, Frame::Response, last, timeout)
                 .await;
             let Ok(arrival) = arrival else { return };
             last = arrival;
@@ -236,10 +252,10 @@ impl Connection {
         }
     }
 
-    async fn open(&self, patience: Duration) -> Result<Server, CallError> {
+    async fn open(&self, timeout: Duration) -> Result<Server, CallError> {
         let there = self
             .network
-            .arrival(self.from, self.to, Frame::Call, Instant::now(), patience)
+            .arrival(self.from, self.to, Frame::Call, Instant::now(), timeout)
             .await;
         sleep_until(there.map_err(|()| CallError::Timeout)?).await;
         self.network.server(self.to).ok_or_else(refused)
@@ -279,7 +295,7 @@ impl Peer for Connection {
         &self,
         requests: Requests<AppendRequest>,
         idle: Duration,
-    ) -> Answer<Responses<AppendResponse>> {
+    ) -> ResponseFuture<Responses<AppendResponse>> {
         let connection = self.clone();
         async move {
             let server = connection.open(idle).await?;
@@ -288,9 +304,9 @@ impl Peer for Connection {
             let sent = move |network: &Network, request: &AppendRequest| {
                 network.sent(from, to, &Message::Append(request));
             };
-            let (requests, _) = connection.carry(requests, idle, sent);
+            let (requests, _) = connection.transmit(requests, idle, sent);
             let (back, frames) = mpsc::channel(WINDOW);
-            server.life.clone().spawn(async move {
+            server.incarnation.clone().spawn(async move {
                 match server.peer.append(requests, idle).await {
                     Ok(responses) => {
                         connection
@@ -307,7 +323,7 @@ impl Peer for Connection {
         .boxed()
     }
 
-    fn call(&self, call: PeerCall, timeout: Duration) -> Answer<PeerReply> {
+    fn call(&self, call: PeerCall, timeout: Duration) -> ResponseFuture<PeerReply> {
         let may_double = match call {
             // No check of the simulation needs these calls.
             PeerCall::HashKeys(_) | PeerCall::Report(_) => return Absent.call(call, timeout),
@@ -320,29 +336,29 @@ impl Peer for Connection {
         let exchange = Exchange {
             name: call.name(),
             may_double,
-            asked,
-            answered,
+            requests,
+            completed,
             serve,
         };
-        self.ask(call, timeout, exchange)
+        self.send_request(call, timeout, exchange)
     }
 
-    fn probe(&self, timeout: Duration) -> Answer<ProbeResponse> {
+    fn probe(&self, timeout: Duration) -> ResponseFuture<ProbeResponse> {
         let exchange = Exchange {
             name: "probe",
             may_double: true,
-            asked: |()| Message::Other("probe"),
-            answered: |(), _| Message::OtherAnswer("probe"),
+            requests: |()| Message::Other("probe"),
+            completed: |(), _| Message::OtherResponse("probe"),
             serve: |peer, (), timeout| peer.probe(timeout),
         };
-        self.ask((), timeout, exchange)
+        self.send_request((), timeout, exchange)
     }
 
     fn snapshot(
         &self,
         chunks: Requests<SnapshotChunk>,
         idle: Duration,
-    ) -> Answer<SnapshotResponse> {
+    ) -> ResponseFuture<SnapshotResponse> {
         let connection = self.clone();
         async move {
             let server = connection.open(idle).await?;
@@ -351,31 +367,35 @@ impl Peer for Connection {
             let sent = move |network: &Network, _: &SnapshotChunk| {
                 network.sent(from, to, &Message::Other("chunk"))
             };
-            let (chunks, carrying) = connection.carry(chunks, idle, sent);
+            let (chunks, carrying) = connection.transmit(chunks, idle, sent);
             let peer = server.peer;
             let network = connection.network.clone();
-            let answer = server.life.spawn(async move {
-                let answer = peer.snapshot(chunks, idle).await?;
-                network.sent(to, from, &Message::OtherAnswer("snapshot"));
-                Ok(answer)
+            let response = server.incarnation.spawn(async move {
+                let response = peer.snapshot(chunks, idle).await?;
+                network.sent(to, from, &Message::OtherResponse("snapshot"));
+                Ok(response)
             });
-            let answer = answer.await.map_err(|_died| broken())?;
+            let response = response.await.map_err(|_died| broken())?;
             let back = connection
                 .network
-                .arrival(to, from, Frame::Answer, Instant::now(), idle)
+                .arrival(to, from, Frame::Response, Instant::now(), idle)
                 .await;
             sleep_until(back.map_err(|()| broken())?).await;
             // The connection that broke cannot return the result of an incomplete stream.
-            if answer.is_err() && carrying.await.unwrap_or(true) {
+            if response.is_err() && carrying.await.unwrap_or(true) {
                 Err(broken())
             } else {
-                answer
+                response
             }
         }
         .boxed()
     }
 
-    fn fetch(&self, request: FetchRequest, idle: Duration) -> Answer<Responses<SnapshotChunk>> {
+    fn fetch(
+        &self,
+        request: FetchRequest,
+        idle: Duration,
+    ) -> ResponseFuture<Responses<SnapshotChunk>> {
         let connection = self.clone();
         async move {
             let server = connection.open(idle).await?;
@@ -383,11 +403,11 @@ impl Peer for Connection {
                 .network
                 .sent(connection.from, connection.to, &Message::Other("fetch"));
             let (back, frames) = mpsc::channel(WINDOW);
-            server.life.clone().spawn(async move {
+            server.incarnation.clone().spawn(async move {
                 match server.peer.fetch(request, idle).await {
                     Ok(chunks) => {
                         connection
-                            .respond(chunks, idle, back, |_| Message::OtherAnswer("fetch"))
+                            .respond(chunks, idle, back, |_| Message::OtherResponse("fetch"))
                             .await
                     }
                     Err(error) => drop(back.send((Instant::now(), Some(Err(error)))).await),

@@ -5,8 +5,7 @@ use model::{
     Compare, CompareResult, DeleteRequest, KeyRange, LeaseId, OpResponse, Operand, PutRequest,
     RangeRequest, TxnRequest, TxnResponse,
 };
-
-use crate::checker::history::{Answer, Consistency, Done, Event, KeyValue, Op, Request, Test};
+use testkit::checker::history::{Consistency, Done, Event, KeyValue, Op, Request, Response, Test};
 
 pub(crate) fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
@@ -96,7 +95,7 @@ pub(crate) fn key_value(kv: &model::KeyValue) -> KeyValue {
     }
 }
 
-pub(crate) fn answer(request: &Request, response: &TxnResponse) -> Answer {
+pub(crate) fn to_response(request: &Request, response: &TxnResponse) -> Response {
     let branch = if response.succeeded {
         &request.then
     } else {
@@ -110,7 +109,7 @@ pub(crate) fn answer(request: &Request, response: &TxnResponse) -> Answer {
         (_, OpResponse::Txn(_)) => unreachable!("requests have no nested transactions"),
     };
     let results = branch.iter().zip(&response.responses).map(done).collect();
-    Answer {
+    Response {
         revision: response.revision.get(),
         passed: response.succeeded,
         results,

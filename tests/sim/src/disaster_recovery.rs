@@ -8,27 +8,27 @@
 use std::time::Duration;
 
 use model::{Identity, KeyValue, RangeRequest};
+use testkit::Rng;
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{Cluster, Death};
+use crate::cluster::{Cluster, ExitCause};
 use crate::convert::prefixed;
 use crate::invariants::Invariants;
 use crate::invariants::fencing_tokens::Tokens;
 use crate::invariants::stable_voters;
-use crate::network::Place;
+use crate::network::NodeIndex;
 use crate::recording::Recording;
 use crate::recovery::all_serve;
-use crate::rng::Rng;
 use crate::trace::{trace, violation};
 
 /// Percentage of the runs with several members that end with a disaster.
 const PERCENT: u64 = 15;
 
 /// Time limit for the whole recovery.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Time between two attempts.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Kind of disaster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,18 +50,18 @@ const DISASTERS: &[Disaster] = &[
 ];
 
 /// Ends a part of the runs with a disaster, and checks the recovery.
-pub(crate) async fn look(seed: u64, cluster: &Cluster) {
+pub(crate) async fn check(seed: u64, cluster: &Cluster) {
     let mut rng = Rng::for_part(seed, "disaster");
     cluster.network.forget_observers();
-    if cluster.places().len() < 3 || !rng.percent(PERCENT) {
+    if cluster.nodes().len() < 3 || !rng.percent(PERCENT) {
         return;
     }
     let disaster = rng.pick(DISASTERS);
     trace!(cluster.trace, "disaster: {disaster:?}");
-    let overcome = async {
+    let recover = async {
         let mut tokens = Tokens::default();
-        let place = rng.pick(&cluster.places());
-        tokens.take(cluster, place).await;
+        let node = rng.pick(&cluster.nodes());
+        tokens.take(cluster, node).await;
         let before = written(cluster).await;
         let _watch = match disaster {
             Disaster::LostMajority => Some(lose_majority(&mut rng, cluster).await),
@@ -80,14 +80,14 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster) {
                 "{disaster:?} makes {after:?} of {before:?}"
             );
         }
-        tokens.take(cluster, place).await;
-        stable_voters::look(cluster).await;
+        tokens.take(cluster, node).await;
+        stable_voters::check(cluster).await;
     };
-    if timeout(PATIENCE, overcome).await.is_err() {
+    if timeout(TIMEOUT, recover).await.is_err() {
         violation!(
             cluster.trace,
             "liveness",
-            "the cluster has not recovered from {disaster:?} after {PATIENCE:?}"
+            "the cluster has not recovered from {disaster:?} after {TIMEOUT:?}"
         );
     }
     cluster.network.forget_observers();
@@ -96,48 +96,46 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster) {
 /// Returns the keys that clients wrote, from the first member that can read them.
 async fn written(cluster: &Cluster) -> Vec<KeyValue> {
     loop {
-        for place in cluster.places() {
+        for node in cluster.nodes() {
             let all = RangeRequest::new(prefixed("k"));
-            let asked = cluster.ask(place, PATIENCE, |handle| async move {
+            let request = cluster.send_request(node, TIMEOUT, |handle| async move {
                 handle.range(&Identity::default(), all).await
             });
-            if let Ok(response) = asked.await {
+            if let Ok(response) = request.await {
                 return response.kvs;
             }
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_BACKOFF).await;
     }
 }
 
 fn kill_all(cluster: &Cluster) {
     cluster
-        .places()
+        .nodes()
         .into_iter()
-        .for_each(|place| cluster.kill(place, Death::Killed));
+        .for_each(|node| cluster.kill(node, ExitCause::Killed));
 }
 
 async fn lose_majority(rng: &mut Rng, cluster: &Cluster) -> Invariants {
     kill_all(cluster);
-    let mut places = cluster.places();
-    rng.shuffle(&mut places);
-    places.sort_by_key(|place| {
+    let mut nodes = cluster.nodes();
+    rng.shuffle(&mut nodes);
+    nodes.sort_by_key(|node| {
         cluster
-            .disk(*place)
+            .disk(*node)
             .and_then(|disk| disk.written())
             .and_then(|log| log.last())
     });
-    let survivor = places.pop().expect("several members");
+    let survivor = nodes.pop().expect("several members");
     // Number of lost disks: at least a majority of all members.
-    let lost = (places.len().div_ceil(2) + 1).max(rng.index(places.len() + 1));
-    places[..lost]
+    let lost = (nodes.len().div_ceil(2) + 1).max(rng.index(nodes.len() + 1));
+    nodes[..lost]
         .iter()
-        .for_each(|place| cluster.lose_disks(*place));
+        .for_each(|node| cluster.lose_disks(*node));
     cluster.go_on_alone(survivor);
     // A member without data asks only the members in its settings. If the survivor was added later,
     // the operator must list it there first, as `docs/operations.md` says.
-    places
-        .iter()
-        .for_each(|place| cluster.list(*place, survivor));
+    nodes.iter().for_each(|node| cluster.list(*node, survivor));
     let watch = Invariants::watch(cluster);
     cluster.start(survivor);
     // The others look for the new cluster when they start. Some of them may still have their old
@@ -146,42 +144,40 @@ async fn lose_majority(rng: &mut Rng, cluster: &Cluster) -> Invariants {
         .process(survivor)
         .is_none_or(|process| process.handle.status().leader.is_none())
     {
-        sleep(PAUSE).await;
+        sleep(RETRY_BACKOFF).await;
     }
     watch
 }
 
 fn restore(rng: &mut Rng, cluster: &Cluster) -> Invariants {
     kill_all(cluster);
-    cluster.restore(rng.pick(&cluster.places()));
+    cluster.restore(rng.pick(&cluster.nodes()));
     Invariants::watch(cluster)
 }
 
 /// Makes one member continue alone while the others are paused. When they run again, the lone
 /// member has to stop.
 async fn go_on_beside(rng: &mut Rng, cluster: &Cluster) {
-    let alone = rng.pick(&cluster.places());
-    let others: Vec<Place> = cluster
-        .places()
+    let alone = rng.pick(&cluster.nodes());
+    let others: Vec<NodeIndex> = cluster
+        .nodes()
         .into_iter()
-        .filter(|place| *place != alone)
+        .filter(|node| *node != alone)
         .collect();
-    cluster.kill(alone, Death::Killed);
-    others
-        .iter()
-        .for_each(|place| cluster.pause(*place, PATIENCE));
+    cluster.kill(alone, ExitCause::Killed);
+    others.iter().for_each(|node| cluster.pause(*node, TIMEOUT));
     cluster.go_on_alone(alone);
     cluster.start(alone);
     while cluster
         .process(alone)
         .is_none_or(|process| process.handle.status().leader.is_none())
     {
-        sleep(PAUSE).await;
+        sleep(RETRY_BACKOFF).await;
     }
     sleep(Duration::from_millis(rng.between(0, 3000))).await;
     cluster.resume();
     while !cluster.is_down(alone) {
-        sleep(PAUSE).await;
+        sleep(RETRY_BACKOFF).await;
     }
     // Its later writes are lost. The last line of its log reports this, and an operator deletes its
     // data.

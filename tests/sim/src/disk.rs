@@ -6,21 +6,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::{Execution, LogPlace, OtherVoters, Owner};
+use consensus::{Execution, LogLocation, OtherVoters, Owner};
 use futures::FutureExt;
 use model::{ClusterId, MemberId};
 use parking_lot::Mutex;
+use testkit::Rng;
 use tokio::time::sleep;
 use wal::{SimFs, SurvivingWrites};
-
-use crate::rng::Rng;
 
 /// Size of a log segment. It is small, so that a run fills several.
 const SEGMENT_BYTES: u32 = 64 * 1024;
 
 /// Speed of a disk's syncs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pace {
+pub(crate) enum SyncSpeed {
     /// Least and most duration of a sync, in milliseconds.
     Steady(u64, u64),
     /// No sync ends until the pace changes.
@@ -28,7 +27,7 @@ pub(crate) enum Pace {
 }
 
 /// Pace of a disk without faults.
-pub(crate) const HEALTHY: Pace = Pace::Steady(0, 3);
+pub(crate) const HEALTHY: SyncSpeed = SyncSpeed::Steady(0, 3);
 
 /// Time after which a sync on a frozen disk checks the pace again.
 const THAW_INTERVAL: Duration = Duration::from_millis(5);
@@ -39,7 +38,7 @@ pub(crate) struct Disk {
     pub(crate) fs: SimFs,
     /// Whether this disk is a copy of an earlier state.
     pub(crate) is_copy: bool,
-    pace: Arc<Mutex<Pace>>,
+    pace: Arc<Mutex<SyncSpeed>>,
     rng: Arc<Mutex<Rng>>,
     readings: Arc<Mutex<VecDeque<Reading>>>,
 }
@@ -145,19 +144,19 @@ impl Disk {
 
     /// Returns the other voters according to the log. Empty without a log.
     pub(crate) fn other_voters(&self) -> OtherVoters {
-        let place = LogPlace {
+        let location = LogLocation {
             fs: Arc::new(self.fs.fork()),
-            ..self.log_place()
+            ..self.log_location()
         };
-        place
+        location
             .open()
             .and_then(|log| log.other_voters())
             .unwrap_or_default()
     }
 
     /// Returns the location of the log, and the way to run its writes.
-    pub(crate) fn log_place(&self) -> LogPlace {
-        LogPlace {
+    pub(crate) fn log_location(&self) -> LogLocation {
+        LogLocation {
             fs: Arc::new(self.fs.clone()),
             dir: dir(),
             options: options(),
@@ -177,24 +176,24 @@ impl Disk {
         loop {
             let pace = *self.pace.lock();
             match pace {
-                Pace::Steady(least, most) => {
+                SyncSpeed::Steady(least, most) => {
                     let millis = self.rng.lock().between(least, most);
                     if millis > 0 {
                         sleep(Duration::from_millis(millis)).await;
                     }
                     return;
                 }
-                Pace::Frozen => sleep(THAW_INTERVAL).await,
+                SyncSpeed::Frozen => sleep(THAW_INTERVAL).await,
             }
         }
     }
 
-    pub(crate) fn set_pace(&self, pace: Pace) {
+    pub(crate) fn set_pace(&self, pace: SyncSpeed) {
         *self.pace.lock() = pace;
     }
 
     /// Returns the content that would survive a power failure now, if no unsynced data survived.
-    pub(crate) fn platter(&self) -> Option<Arc<LogImage>> {
+    pub(crate) fn durable_image(&self) -> Option<Arc<LogImage>> {
         let fs = self.fs.fork();
         fs.power_cycle(SurvivingWrites::Nothing);
         self.read(fs)

@@ -9,8 +9,6 @@
 
 #![cfg(test)]
 
-#[path = "../../checker/mod.rs"]
-mod checker;
 mod clients;
 mod cluster;
 mod connection;
@@ -25,7 +23,6 @@ mod network;
 mod panics;
 mod recording;
 mod recovery;
-mod rng;
 mod run;
 mod scenario;
 mod seeds;

@@ -8,11 +8,11 @@ use model::Limits;
 use node::{
     AutoCompaction, ClusterState, Config, Environment, Failure, InitialCluster, Node, PeerListen,
 };
+use testkit::Rng;
 
 use crate::connection::{SimDialer, url};
 use crate::disk::Disk;
-use crate::network::{Network, Place, Server};
-use crate::rng::Rng;
+use crate::network::{Network, NodeIndex, Server};
 use crate::store::Store;
 
 /// Cluster token. As in a real cluster, it separates the ids of clusters.
@@ -26,19 +26,19 @@ pub(crate) const CLOCKS: [u32; 5] = [900, 950, 1000, 1050, 1100];
 
 /// Returns the shortest time in microseconds for which a lease of `ttl` seconds is valid, whichever
 /// member's clock counts it.
-pub(crate) fn shortest_life(ttl: i64) -> u64 {
+pub(crate) fn shortest_lifetime(ttl: i64) -> u64 {
     let [.., fastest] = CLOCKS;
     u64::try_from(ttl).expect("a TTL") * 1_000_000_000 / u64::from(fastest)
 }
 
 /// The settings and disks of a member: everything but its process.
 #[derive(Clone)]
-pub(crate) struct Site {
-    pub(crate) place: Place,
+pub(crate) struct MemberSetup {
+    pub(crate) node: NodeIndex,
     /// The members whose name and peer URL it uses. They are its own, unless an operator has
     /// confused it with another member.
-    pub(crate) name: Place,
-    pub(crate) address: Place,
+    pub(crate) name: NodeIndex,
+    pub(crate) address: NodeIndex,
     pub(crate) disk: Disk,
     pub(crate) store: Store,
     /// Speed of its clock: one of [`CLOCKS`].
@@ -48,7 +48,7 @@ pub(crate) struct Site {
     /// Applied entries after which the state is flushed and the log purged.
     pub(crate) snapshot_count: u64,
     /// The first members of the cluster, or the members that exist when this one joins.
-    pub(crate) members: Vec<Place>,
+    pub(crate) members: Vec<NodeIndex>,
     /// Whether it may begin the cluster, or can only join it.
     pub(crate) cluster: ClusterState,
     /// Whether it has set its data aside. Such a member can only join.
@@ -56,18 +56,23 @@ pub(crate) struct Site {
 }
 
 /// Returns the name of a member.
-pub(crate) fn name(place: Place) -> String {
-    format!("m{place}")
+pub(crate) fn name(node: NodeIndex) -> String {
+    format!("m{node}")
 }
 
-impl Site {
+impl MemberSetup {
     /// Returns a member that was never started. Its clocks are correct.
-    pub(crate) fn new(seed: u64, place: Place, members: Vec<Place>, cluster: ClusterState) -> Self {
+    pub(crate) fn new(
+        seed: u64,
+        node: NodeIndex,
+        members: Vec<NodeIndex>,
+        cluster: ClusterState,
+    ) -> Self {
         Self {
-            place,
-            name: place,
-            address: place,
-            disk: Disk::new(Rng::for_part(seed, &format!("disk {place}"))),
+            node,
+            name: node,
+            address: node,
+            disk: Disk::new(Rng::for_part(seed, &format!("disk {node}"))),
             store: Store::default(),
             clock: 1000,
             late: 0,
@@ -84,7 +89,7 @@ impl Site {
         let members = self
             .members
             .iter()
-            .map(|place| (name(*place), vec![url(*place)]));
+            .map(|node| (name(*node), vec![url(*node)]));
         let state = if self.has_left {
             ClusterState::Existing
         } else {
@@ -105,7 +110,7 @@ impl Site {
             peer_urls: vec![url(self.address)],
             peer_listen: PeerListen::At(Vec::new()),
             peer_tls: None,
-            client_urls: vec![format!("http://m{}:2379", self.place)],
+            client_urls: vec![format!("http://m{}:2379", self.node)],
             heartbeat_interval: by_clock(Duration::from_millis(100)),
             election_timeout: by_clock(Duration::from_secs(1)),
             snapshot_count: self.snapshot_count,
@@ -119,7 +124,7 @@ impl Site {
             learners_max: 1,
             may_vote: true,
             auto_membership: true,
-            upkeep: node::Upkeep::default(),
+            maintenance: node::MaintenanceConfig::default(),
             auth: node::AuthConfig::default(),
         }
     }
@@ -132,34 +137,34 @@ impl Site {
 ///
 /// [`Failure`].
 pub(crate) async fn start(
-    site: &Site,
+    setup: &MemberSetup,
     network: Network,
-    life: SimProcess,
+    incarnation: SimProcess,
 ) -> Result<Node, Failure> {
     let trace = network.trace.clone();
-    let late = site.late;
-    let place = site.place;
+    let late = setup.late;
+    let node = setup.node;
     let served = network.clone();
-    let living = life.clone();
+    let living = incarnation.clone();
     let environment = Environment {
-        log: site.disk.log_place(),
-        place: Arc::new(site.store.clone()),
+        log: setup.disk.log_location(),
+        location: Arc::new(setup.store.clone()),
         dialer: Arc::new(SimDialer {
             network,
-            from: place,
-            life,
+            from: node,
+            incarnation,
         }),
         serve: Arc::new(move |peer| {
             served.serve(
-                place,
+                node,
                 Some(Server {
                     peer,
-                    life: living.clone(),
+                    incarnation: living.clone(),
                 }),
             )
         }),
         wall_clock: Arc::new(move || CLOCK_START_MS + trace.now() / 1000 - late),
         disks: Vec::new(),
     };
-    Node::start_in(site.config(), environment).await
+    Node::start_in(setup.config(), environment).await
 }

@@ -6,30 +6,30 @@ use proto::quoratepb::{
     AppendRequest, AppendResponse, LogId, Vote, VoteRequest, VoteResponse, append_response::Outcome,
 };
 
-use crate::network::Place;
+use crate::network::NodeIndex;
 
 /// One message.
 pub(crate) enum Message<'a> {
     Append(&'a AppendRequest),
     Appended(&'a AppendResponse),
     Heartbeat(&'a AppendRequest),
-    HeartbeatAnswer(&'a AppendResponse),
+    HeartbeatResponse(&'a AppendResponse),
     Vote(&'a VoteRequest),
-    /// An answer, with its request.
-    VoteAnswer(&'a VoteRequest, &'a VoteResponse),
+    /// A response, with its request.
+    VoteResponse(&'a VoteRequest, &'a VoteResponse),
     PreVote(&'a VoteRequest),
-    PreVoteAnswer(&'a VoteResponse),
+    PreVoteResponse(&'a VoteResponse),
     /// Any other request, by name.
     Other(&'static str),
-    /// An answer to such a request.
-    OtherAnswer(&'static str),
+    /// A response to such a request.
+    OtherResponse(&'static str),
     /// A call that failed for its caller.
     Failed(&'static str),
 }
 
 /// Receives all messages in the order of sending.
 pub(crate) trait MessageObserver: Send {
-    fn sent(&mut self, from: Place, to: Place, message: &Message<'_>);
+    fn sent(&mut self, from: NodeIndex, to: NodeIndex, message: &Message<'_>);
 }
 
 struct Id<'a>(Option<&'a LogId>);
@@ -110,13 +110,13 @@ impl fmt::Display for Message<'_> {
             Self::Append(request) => append(f, "append", request),
             Self::Heartbeat(request) => append(f, "heartbeat", request),
             Self::Appended(response) => appended(f, "appended", response),
-            Self::HeartbeatAnswer(response) => appended(f, "heartbeat answer", response),
+            Self::HeartbeatResponse(response) => appended(f, "heartbeat answer", response),
             Self::Vote(request) => vote(f, "vote", request),
             Self::PreVote(request) => vote(f, "pre-vote", request),
-            Self::VoteAnswer(_, response) => voted(f, "vote answer", response),
-            Self::PreVoteAnswer(response) => voted(f, "pre-vote answer", response),
+            Self::VoteResponse(_, response) => voted(f, "vote answer", response),
+            Self::PreVoteResponse(response) => voted(f, "pre-vote answer", response),
             Self::Other(name) => write!(f, "{name}"),
-            Self::OtherAnswer(name) => write!(f, "{name} answer"),
+            Self::OtherResponse(name) => write!(f, "{name} answer"),
             Self::Failed(name) => write!(f, "{name} failed"),
         }
     }

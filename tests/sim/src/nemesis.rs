@@ -6,13 +6,13 @@ mod members;
 
 use std::time::Duration;
 
+use testkit::Rng;
 use tokio::time::{Instant, sleep};
 use wal::{Fault, SurvivingWrites};
 
-use crate::cluster::{Cluster, Death};
-use crate::disk::Pace;
-use crate::network::{Link, Place};
-use crate::rng::Rng;
+use crate::cluster::{Cluster, ExitCause};
+use crate::disk::SyncSpeed;
+use crate::network::{Link, NodeIndex};
 use crate::scenario::Scenario;
 use crate::trace::trace;
 
@@ -39,17 +39,17 @@ impl Nemesis {
     /// later.
     pub(crate) async fn run(mut self, until: Instant) {
         if self.scenario == Scenario::LostDisks && self.rng.once_in(3) {
-            self.disturb_founders().await;
+            self.disturb_initial_members().await;
         }
         if self.rng.once_in(4) {
             self.fill_a_store();
         }
-        if self.rng.once_in(4) && self.cluster.places().len() > 1 {
-            self.outlast_patience().await;
+        if self.rng.once_in(4) && self.cluster.nodes().len() > 1 {
+            self.exceed_timeout().await;
         }
         while Instant::now() < until {
             if self.rng.once_in(4) {
-                self.harm_a_member();
+                self.inject_member_fault();
             } else {
                 self.act();
             }
@@ -66,7 +66,7 @@ impl Nemesis {
     /// Disconnects members for longer than any lease is valid, and for longer than a member waits
     /// before it reports an unknown outcome. So late and wrong answers of the disconnected members
     /// occur in this time.
-    async fn outlast_patience(&mut self) {
+    async fn exceed_timeout(&mut self) {
         sleep(Duration::from_millis(self.rng.between(1000, 3000))).await;
         match self.rng.between(0, 2) {
             0 => self.isolate(),
@@ -79,11 +79,7 @@ impl Nemesis {
 
     fn act(&mut self) {
         // A single member has no connections to other members.
-        let first = if self.cluster.places().len() > 1 {
-            0
-        } else {
-            6
-        };
+        let first = if self.cluster.nodes().len() > 1 { 0 } else { 6 };
         match self.rng.between(first, 12) {
             0 => self.isolate(),
             1 => self.cut_one_way(),
@@ -108,33 +104,33 @@ impl Nemesis {
     }
 
     fn restart_some(&mut self) {
-        for place in self.cluster.places() {
-            if self.cluster.is_down(place) && self.rng.once_in(2) {
-                self.exchange_disks(place);
-                self.cluster.start(place);
+        for node in self.cluster.nodes() {
+            if self.cluster.is_down(node) && self.rng.once_in(2) {
+                self.exchange_disks(node);
+                self.cluster.start(node);
             }
         }
     }
 
-    fn one(&mut self) -> Place {
-        let places = self.cluster.places();
-        self.rng.pick(&places)
+    fn one(&mut self) -> NodeIndex {
+        let nodes = self.cluster.nodes();
+        self.rng.pick(&nodes)
     }
 
     /// Returns the leader that a member reports, or any member.
-    fn leader(&mut self) -> Place {
+    fn leader(&mut self) -> NodeIndex {
         let known = self
             .cluster
             .processes()
             .into_iter()
             .find_map(|(_, process)| process.handle.status().leader);
         known
-            .and_then(|id| self.cluster.place_of(id))
+            .and_then(|id| self.cluster.node_of(id))
             .unwrap_or_else(|| self.one())
     }
 
     /// Returns the leader half of the time, else any member.
-    fn victim(&mut self) -> Place {
+    fn victim(&mut self) -> NodeIndex {
         if self.rng.once_in(2) {
             self.leader()
         } else {
@@ -142,17 +138,17 @@ impl Nemesis {
         }
     }
 
-    fn cut(&self, from: Place, to: Place) {
+    fn cut(&self, from: NodeIndex, to: NodeIndex) {
         self.cluster
             .network
             .set(from, to, |link| link.is_cut = true);
     }
 
-    fn others(&self, place: Place) -> Vec<Place> {
+    fn others(&self, node: NodeIndex) -> Vec<NodeIndex> {
         self.cluster
-            .places()
+            .nodes()
             .into_iter()
-            .filter(|other| *other != place)
+            .filter(|other| *other != node)
             .collect()
     }
 
@@ -211,10 +207,10 @@ impl Nemesis {
     }
 
     fn split(&mut self) {
-        let mut places = self.cluster.places();
-        self.rng.shuffle(&mut places);
-        let at = self.rng.index(places.len());
-        let (one, other) = places.split_at(at);
+        let mut nodes = self.cluster.nodes();
+        self.rng.shuffle(&mut nodes);
+        let at = self.rng.index(nodes.len());
+        let (one, other) = nodes.split_at(at);
         trace!(self.cluster.trace, "nemesis splits {one:?} from {other:?}");
         for (a, b) in one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))) {
             self.cut(a, b);
@@ -248,9 +244,9 @@ impl Nemesis {
             delay: (1, most),
         };
         trace!(self.cluster.trace, "nemesis worsens links to {link:?}");
-        let places = self.cluster.places();
-        for from in &places {
-            for to in places.iter().filter(|to| *to != from) {
+        let nodes = self.cluster.nodes();
+        for from in &nodes {
+            for to in nodes.iter().filter(|to| *to != from) {
                 if self.rng.once_in(2) {
                     self.cluster.network.set(*from, *to, |old| *old = link);
                 }
@@ -262,30 +258,30 @@ impl Nemesis {
         match self.rng.between(0, 2) {
             0 => SurvivingWrites::Nothing,
             1 => SurvivingWrites::Everything,
-            _ => SurvivingWrites::Random(self.rng.next()),
+            _ => SurvivingWrites::Random(self.rng.next_u64()),
         }
     }
 
-    fn death(&mut self) -> Death {
+    fn exit_cause(&mut self) -> ExitCause {
         if self.rng.once_in(3) {
-            Death::Killed
+            ExitCause::Killed
         } else {
-            Death::PowerCut(self.survival())
+            ExitCause::PowerCut(self.survival())
         }
     }
 
     fn kill_one(&mut self) {
         let victim = self.victim();
-        let death = self.death();
-        self.cluster.kill(victim, death);
+        let exit_cause = self.exit_cause();
+        self.cluster.kill(victim, exit_cause);
     }
 
     fn kill_many(&mut self) {
         let spared = self.rng.once_in(2);
-        for place in self.cluster.places() {
+        for node in self.cluster.nodes() {
             if !spared || self.rng.once_in(2) {
-                let death = self.death();
-                self.cluster.kill(place, death);
+                let exit_cause = self.exit_cause();
+                self.cluster.kill(node, exit_cause);
             }
         }
     }
@@ -293,7 +289,7 @@ impl Nemesis {
     fn cut_power_within_a_write(&mut self) {
         let victim = self.victim();
         let after = self.rng.between(0, 12);
-        let survival = SurvivingWrites::Random(self.rng.next());
+        let survival = SurvivingWrites::Random(self.rng.next_u64());
         trace!(
             self.cluster.trace,
             "nemesis cuts the power of {victim} after {after} calls"
@@ -304,9 +300,11 @@ impl Nemesis {
 
     fn slow_a_disk(&mut self) {
         let victim = self.victim();
-        let pace = self
-            .rng
-            .pick(&[Pace::Steady(5, 40), Pace::Steady(100, 400), Pace::Frozen]);
+        let pace = self.rng.pick(&[
+            SyncSpeed::Steady(5, 40),
+            SyncSpeed::Steady(100, 400),
+            SyncSpeed::Frozen,
+        ]);
         trace!(
             self.cluster.trace,
             "nemesis slows the disk of {victim}: {pace:?}"
@@ -345,9 +343,9 @@ impl Nemesis {
             self.cluster.trace,
             "nemesis asks {leader} to transfer the leadership to {target}"
         );
-        let life = process.life.clone();
+        let incarnation = process.incarnation.clone();
         // The leader may refuse.
-        life.spawn(async move {
+        incarnation.spawn(async move {
             process
                 .handle
                 .cluster()

@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use consensus::SimProcess;
 use parking_lot::Mutex;
+use testkit::Rng;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use transport::Peer;
 
 use crate::message::{Message, MessageObserver};
-use crate::rng::Rng;
 use crate::trace::{Trace, trace};
 
 /// Number of a member in the simulation, from 1.
-pub(crate) type Place = u64;
+pub(crate) type NodeIndex = u64;
 
 /// Condition of one direction between two members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,12 +61,12 @@ pub(crate) enum Frame {
     /// The frame belongs to a call of the sender.
     Call,
     /// The frame answers a call of the receiver.
-    Answer,
+    Response,
 }
 
 /// Fate of a call's frame.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum FrameOutcome {
     Arrives {
         after: Duration,
         again_after: Option<Duration>,
@@ -78,7 +78,7 @@ pub(crate) enum Fate {
 #[derive(Clone)]
 pub(crate) struct Server {
     pub(crate) peer: Arc<dyn Peer>,
-    pub(crate) life: SimProcess,
+    pub(crate) incarnation: SimProcess,
 }
 
 /// The network. Clones share its state.
@@ -93,8 +93,8 @@ pub(crate) struct Network {
 
 struct Shared {
     rng: Rng,
-    links: BTreeMap<(Place, Place), Link>,
-    servers: BTreeMap<Place, Server>,
+    links: BTreeMap<(NodeIndex, NodeIndex), Link>,
+    servers: BTreeMap<NodeIndex, Server>,
 }
 
 impl Network {
@@ -122,7 +122,7 @@ impl Network {
     }
 
     /// Writes a sent message to the trace and to the observers.
-    pub(crate) fn sent(&self, from: Place, to: Place, message: &Message<'_>) {
+    pub(crate) fn sent(&self, from: NodeIndex, to: NodeIndex, message: &Message<'_>) {
         trace!(self.trace, "{from}>{to} {message}");
         for observer in self.observers.lock().iter_mut() {
             observer.sent(from, to, message);
@@ -130,20 +130,20 @@ impl Network {
     }
 
     /// Makes a member reachable, or unreachable.
-    pub(crate) fn serve(&self, place: Place, server: Option<Server>) {
+    pub(crate) fn serve(&self, node: NodeIndex, server: Option<Server>) {
         let mut shared = self.shared.lock();
         match server {
-            Some(server) => drop(shared.servers.insert(place, server)),
-            None => drop(shared.servers.remove(&place)),
+            Some(server) => drop(shared.servers.insert(node, server)),
+            None => drop(shared.servers.remove(&node)),
         }
     }
 
-    pub(crate) fn server(&self, place: Place) -> Option<Server> {
-        self.shared.lock().servers.get(&place).cloned()
+    pub(crate) fn server(&self, node: NodeIndex) -> Option<Server> {
+        self.shared.lock().servers.get(&node).cloned()
     }
 
     /// Changes one direction between two members.
-    pub(crate) fn set(&self, from: Place, to: Place, change: impl FnOnce(&mut Link)) {
+    pub(crate) fn set(&self, from: NodeIndex, to: NodeIndex, change: impl FnOnce(&mut Link)) {
         let mut shared = self.shared.lock();
         change(shared.links.entry((from, to)).or_default());
         drop(shared);
@@ -156,7 +156,7 @@ impl Network {
         self.changed.send_modify(|count| *count += 1);
     }
 
-    fn link(&self, from: Place, to: Place) -> Link {
+    fn link(&self, from: NodeIndex, to: NodeIndex) -> Link {
         self.shared
             .lock()
             .links
@@ -166,17 +166,22 @@ impl Network {
     }
 
     /// Decides whether and when a frame of a call arrives.
-    pub(crate) fn fate(&self, from: Place, to: Place, frame: Frame) -> Fate {
+    pub(crate) fn frame_outcome(
+        &self,
+        from: NodeIndex,
+        to: NodeIndex,
+        frame: Frame,
+    ) -> FrameOutcome {
         let link = self.link(from, to);
         let mut shared = self.shared.lock();
         let rng = &mut shared.rng;
         if link.stops(frame) || rng.percent(link.lost) {
-            return Fate::Lost;
+            return FrameOutcome::Lost;
         }
         let mut after = || Duration::from_millis(rng.between(link.delay.0, link.delay.1));
         let first = after();
         let second = after();
-        Fate::Arrives {
+        FrameOutcome::Arrives {
             after: first,
             again_after: rng.percent(link.doubled).then_some(second),
         }
@@ -187,17 +192,17 @@ impl Network {
     ///
     /// # Errors
     ///
-    /// The stream broke: by chance, or because the link was cut for `patience`.
+    /// The stream broke: by chance, or because the link was cut for `timeout`.
     pub(crate) async fn arrival(
         &self,
-        from: Place,
-        to: Place,
+        from: NodeIndex,
+        to: NodeIndex,
         frame: Frame,
         last: Instant,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Instant, ()> {
         let mut changed = self.changed.subscribe();
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         while self.link(from, to).stops(frame) {
             tokio::time::timeout_at(deadline, changed.changed())
                 .await

@@ -23,6 +23,6 @@ pub(crate) fn watch() {
 }
 
 /// Returns the panics of this thread since [`watch`].
-pub(crate) fn noted() -> Vec<String> {
+pub(crate) fn recorded() -> Vec<String> {
     PANICS.with_borrow_mut(std::mem::take)
 }

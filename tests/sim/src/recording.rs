@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use parking_lot::Mutex;
-
-use crate::checker::history::{History, Hold, LeaseRecord, Record, Revision, WatchRecord};
+use testkit::checker::history::{History, Hold, LeaseRecord, Record, Revision, WatchRecord};
 
 /// The history during the run. Clones write to the same history.
 #[derive(Clone, Debug, Default)]

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
+use testkit::Rng;
+use testkit::checker::history::{Op, Outcome, Request};
 use tokio::time::{sleep, timeout};
 
-use crate::checker::history::{Op, Outcome, Request};
-use crate::clients::{Watchers, ask};
+use crate::clients::{Watchers, send_request};
 use crate::cluster::Cluster;
 use crate::invariants::{self, Invariants};
 use crate::recording::Recording;
-use crate::rng::Rng;
 use crate::trace::{trace, violation};
 
 /// Time without requests at the end. It is longer than the TTL of any lease that a client has left
@@ -21,7 +21,7 @@ const QUIET: Duration = Duration::from_secs(12);
 pub(crate) const RECOVERY: Duration = Duration::from_secs(15);
 
 /// Checks a cluster whose failures have just been repaired.
-pub(crate) async fn look(
+pub(crate) async fn check(
     seed: u64,
     cluster: &Cluster,
     recording: &Recording,
@@ -47,7 +47,7 @@ pub(crate) async fn look(
         let revisions: Vec<_> = cluster
             .processes()
             .iter()
-            .map(|(place, p)| (*place, p.handle.revision()))
+            .map(|(node, p)| (*node, p.handle.revision()))
             .collect();
         violation!(
             cluster.trace,
@@ -57,20 +57,20 @@ pub(crate) async fn look(
         );
         return;
     }
-    invariants::stable_voters::look(cluster).await;
+    invariants::stable_voters::check(cluster).await;
     if Rng::for_part(seed, "peace").once_in(4) {
-        invariants::healthy_majority::look(seed, cluster, recording).await;
+        invariants::healthy_majority::check(seed, cluster, recording).await;
     } else {
-        invariants::stable_leader::look(seed, cluster, recording).await;
-        invariants::closed_port::look(seed, cluster, recording).await;
+        invariants::stable_leader::check(seed, cluster, recording).await;
+        invariants::closed_port::check(seed, cluster, recording).await;
     }
     sleep(QUIET).await;
     let last = Request::one(Op::List(String::new()));
-    ask(
+    send_request(
         cluster,
         recording,
         "recovery",
-        cluster.places()[0],
+        cluster.nodes()[0],
         last,
         Duration::from_secs(3),
     )
@@ -85,38 +85,38 @@ pub(crate) async fn look(
             "watchers do not receive the end of leases"
         );
     }
-    invariants::stable_voters::look(cluster).await;
+    invariants::stable_voters::check(cluster).await;
     invariants::at_the_end(cluster, invariants).await;
 }
 
 /// Starts all stopped members, and waits until each has accepted a write.
 pub(crate) async fn all_serve(cluster: &Cluster, recording: &Recording) {
-    for place in cluster.places() {
+    for node in cluster.nodes() {
         let mut nth = 0;
         loop {
             nth += 1;
             // This also restarts members that were still stopping when the failures ended.
             cluster
-                .places()
+                .nodes()
                 .into_iter()
-                .for_each(|place| cluster.start(place));
-            let value = format!("{place}-{nth}-{}", cluster.trace.now());
+                .for_each(|node| cluster.start(node));
+            let value = format!("{node}-{nth}-{}", cluster.trace.now());
             let op = Op::Put {
-                key: format!("peace{place}"),
+                key: format!("peace{node}"),
                 value,
                 lease: 0,
             };
-            let patience = Duration::from_secs(3);
-            let outcome = ask(
+            let timeout = Duration::from_secs(3);
+            let outcome = send_request(
                 cluster,
                 recording,
                 "recovery",
-                place,
+                node,
                 Request::one(op),
-                patience,
+                timeout,
             )
             .await;
-            if matches!(outcome, Outcome::Answered(_)) {
+            if matches!(outcome, Outcome::Completed(_)) {
                 break;
             }
             sleep(Duration::from_millis(50)).await;
@@ -132,7 +132,7 @@ async fn converged(cluster: &Cluster, watchers: &Watchers) {
             .map(|(_, p)| p.handle.revision().get())
             .collect();
         let newest = revisions.iter().copied().max().unwrap_or(0);
-        let is_whole = revisions.len() == cluster.places().len();
+        let is_whole = revisions.len() == cluster.nodes().len();
         if is_whole
             && revisions.iter().all(|revision| *revision == newest)
             && watchers.reached(cluster) >= newest

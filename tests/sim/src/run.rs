@@ -5,20 +5,19 @@ use std::panic::{self, AssertUnwindSafe};
 use std::time::Duration;
 
 use node::ClusterState;
+use testkit::checker::history::Outcome;
+use testkit::{Rng, checker};
 use tokio::time::{Instant, timeout};
 
-use crate::checker;
-use crate::checker::history::Outcome;
-use crate::clients::{self, Crowd, Watchers};
+use crate::clients::{self, ClientCounts, Watchers};
 use crate::cluster::Cluster;
 use crate::disaster_recovery;
 use crate::invariants::Invariants;
-use crate::member::{CLOCKS, Site};
+use crate::member::{CLOCKS, MemberSetup};
 use crate::nemesis::Nemesis;
 use crate::panics;
 use crate::recording::Recording;
 use crate::recovery::{self, RECOVERY};
-use crate::rng::Rng;
 use crate::scenario::Scenario;
 use crate::trace::{Trace, trace, violation};
 use crate::watchdog;
@@ -38,7 +37,7 @@ pub(crate) struct Report {
     /// Elapsed virtual time.
     pub(crate) simulated: Duration,
     /// Number of answered requests, and of all.
-    pub(crate) answered: (usize, usize),
+    pub(crate) completed: (usize, usize),
 }
 
 impl Report {
@@ -50,7 +49,7 @@ impl Report {
             violations: vec!["the run panicked".to_owned()],
             tail: Vec::new(),
             simulated: Duration::ZERO,
-            answered: (0, 0),
+            completed: (0, 0),
         }
     }
 }
@@ -74,9 +73,9 @@ pub(crate) fn run(seed: u64, is_printed: bool) -> Report {
             simulate(seed, is_printed).await
         })
     }));
-    let mut report = simulated.unwrap_or_else(|_noted| Report::broken(seed));
+    let mut report = simulated.unwrap_or_else(|_recorded| Report::broken(seed));
     report.violations.extend(
-        panics::noted()
+        panics::recorded()
             .into_iter()
             .map(|panic| format!("panic: {panic}")),
     );
@@ -89,17 +88,17 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
     let (cluster, scenario) = prepare_cluster(seed, &trace);
     let invariants = Invariants::watch(&cluster);
     let recording = Recording::default();
-    for place in cluster.places() {
-        cluster.start(place);
+    for node in cluster.nodes() {
+        cluster.start(node);
     }
     let watchers = Watchers::spawn(&cluster, &recording);
     let until = Instant::now() + FAILURES;
-    let crowd = Crowd {
+    let client_counts = ClientCounts {
         requesters: 4,
         leaseholders: 2,
         contenders: 2,
     };
-    let mut crowd = clients::spawn(seed, crowd, &cluster, &recording, until);
+    let mut client_counts = clients::spawn(seed, client_counts, &cluster, &recording, until);
     let operated = async {
         if let Scenario::Operator(task) = scenario {
             clients::operate(seed, task, &cluster, &recording, until).await;
@@ -118,10 +117,10 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
             "the operator is not done {RECOVERY:?} after the last fault"
         );
     }
-    while let Some(ended) = crowd.join_next().await {
+    while let Some(ended) = client_counts.join_next().await {
         ended.expect("clients do not panic");
     }
-    recovery::look(seed, &cluster, &recording, &watchers, &invariants).await;
+    recovery::check(seed, &cluster, &recording, &watchers, &invariants).await;
 
     watchers.record(&recording);
     let history = recording.taken();
@@ -130,12 +129,12 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
     }
     if trace.violations().is_empty() {
         drop((watchers, invariants));
-        disaster_recovery::look(seed, &cluster).await;
+        disaster_recovery::check(seed, &cluster).await;
     }
-    let answered = history
+    let responded = history
         .records
         .iter()
-        .filter(|record| matches!(record.outcome, Outcome::Answered(_)))
+        .filter(|record| matches!(record.outcome, Outcome::Completed(_)))
         .count();
     Report {
         seed,
@@ -143,7 +142,7 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
         violations: trace.violations(),
         tail: trace.tail(),
         simulated: began.elapsed(),
-        answered: (answered, history.records.len()),
+        completed: (responded, history.records.len()),
     }
 }
 
@@ -151,17 +150,17 @@ fn prepare_cluster(seed: u64, trace: &Trace) -> (Cluster, Scenario) {
     let mut rng = Rng::for_part(seed, "plan");
     let size = rng.pick(&[1, 3, 3, 3, 3, 5]);
     let scenario = Scenario::of(seed, size);
-    let founders: Vec<_> = (1..=size).collect();
+    let initial_members: Vec<_> = (1..=size).collect();
     let cluster = Cluster::new(seed, trace.clone());
-    for place in &founders {
-        cluster.add(Site {
+    for node in &initial_members {
+        cluster.add(MemberSetup {
             clock: rng.pick(&CLOCKS),
             late: rng.between(0, 7_200_000),
             snapshot_count: rng.pick(&[20, 100, 100_000]),
-            ..Site::new(
+            ..MemberSetup::new(
                 seed,
-                *place,
-                scenario.initial_members(seed, *place, &founders),
+                *node,
+                scenario.initial_members(seed, *node, &initial_members),
                 ClusterState::New,
             )
         });

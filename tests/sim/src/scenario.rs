@@ -1,9 +1,10 @@
 //! The scenario of a run: what happens besides the usual failures of the nemesis. Each run has only
 //! one, because two at once could destroy a majority. No Raft cluster survives that.
 
+use testkit::Rng;
+
 use crate::clients::OperatorTask;
-use crate::network::Place;
-use crate::rng::Rng;
+use crate::network::NodeIndex;
 
 /// The scenario of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +34,7 @@ const SCENARIOS: &[Scenario] = &[
     Scenario::Operator(OperatorTask::Replace),
     Scenario::Operator(OperatorTask::Replace),
     Scenario::Operator(OperatorTask::RemoveByMistake),
-    Scenario::Operator(OperatorTask::StartNamesake),
+    Scenario::Operator(OperatorTask::StartWithSameName),
     Scenario::Operator(OperatorTask::StartCopy),
     Scenario::Operator(OperatorTask::Exchange),
 ];
@@ -54,22 +55,28 @@ impl Scenario {
     pub(crate) fn allows_lost_store(self) -> bool {
         !matches!(
             self,
-            Self::LostDisks | Self::Operator(OperatorTask::StartNamesake | OperatorTask::Exchange)
+            Self::LostDisks
+                | Self::Operator(OperatorTask::StartWithSameName | OperatorTask::Exchange)
         )
     }
 
-    /// Returns the list of first members in the settings of the one at `place`.
-    pub(crate) fn initial_members(self, seed: u64, place: Place, founders: &[Place]) -> Vec<Place> {
+    /// Returns the list of first members in the settings of the one at `node`.
+    pub(crate) fn initial_members(
+        self,
+        seed: u64,
+        node: NodeIndex,
+        initial_members: &[NodeIndex],
+    ) -> Vec<NodeIndex> {
         let mut rng = Rng::for_part(seed, "list");
-        let mut list = founders.to_vec();
-        if self == Self::OtherMemberList && rng.pick(founders) == place {
+        let mut list = initial_members.to_vec();
+        if self == Self::OtherMemberList && rng.pick(initial_members) == node {
             if rng.once_in(2) {
                 // This member never starts.
-                list.push(place + 100);
+                list.push(node + 100);
             } else {
-                list.retain(|other| *other != place);
-                list.remove(rng.index(founders.len() - 1));
-                list.push(place);
+                list.retain(|other| *other != node);
+                list.remove(rng.index(initial_members.len() - 1));
+                list.push(node);
             }
         }
         list

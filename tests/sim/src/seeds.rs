@@ -20,7 +20,7 @@ pub(crate) struct Campaign {
     simulated: Duration,
     took: Duration,
     threads: usize,
-    answered: usize,
+    completed: usize,
     requests: usize,
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn run(seeds: Range<u64>) -> Campaign {
         simulated: Duration::ZERO,
         took: Duration::ZERO,
         threads,
-        answered: 0,
+        completed: 0,
         requests: 0,
     };
     let campaign = Mutex::new(empty);
@@ -63,8 +63,8 @@ impl Campaign {
     fn take(&mut self, report: Report) {
         self.runs += 1;
         self.simulated += report.simulated;
-        self.answered += report.answered.0;
-        self.requests += report.answered.1;
+        self.completed += report.completed.0;
+        self.requests += report.completed.1;
         if self.runs.is_multiple_of(100) {
             eprintln!("{} seeds", self.runs);
         }
@@ -99,7 +99,7 @@ impl fmt::Display for Campaign {
              time a thread",
             self.runs,
             self.failures.len(),
-            self.answered,
+            self.completed,
             self.requests,
             self.threads,
             simulated / took / self.threads as f64,

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use state::{
-    Edit, Fault, MemoryPlace, MemoryStorage, PARTITION_STARTS, StagedStore, Storage, StorePlace,
-    View,
+    Edit, Fault, MemoryLocation, MemoryStorage, PARTITION_STARTS, StagedStore, Storage,
+    StoreLocation, View,
 };
 
 /// The store of one member. Clones share its content.
 #[derive(Clone, Default)]
 pub(crate) struct Store {
-    place: MemoryPlace,
+    location: MemoryLocation,
     faults: Arc<Mutex<Faults>>,
 }
 
@@ -31,7 +31,7 @@ impl Store {
     /// Returns a copy with only the first `records`. The first record identifies the store. So a
     /// store with one record is damaged, and one without records is missing.
     pub(crate) fn cut_to(&self, records: usize) -> Self {
-        let view = self.place.open().expect("memory can be opened").view();
+        let view = self.location.open().expect("memory can be opened").view();
         let kept = view.range(Bound::Unbounded, Bound::Unbounded).take(records);
         let mut kept = kept.map(|record| {
             record
@@ -41,7 +41,7 @@ impl Store {
         let storage = MemoryStorage::new();
         storage.ingest(&mut kept).expect("memory can be written");
         Self {
-            place: MemoryPlace::over(Arc::new(storage)),
+            location: MemoryLocation::over(Arc::new(storage)),
             faults: Arc::default(),
         }
     }
@@ -75,15 +75,15 @@ impl Store {
     }
 }
 
-impl StorePlace for Store {
+impl StoreLocation for Store {
     fn open(&self) -> Result<Arc<dyn Storage>, Fault> {
-        Ok(self.faulty(self.place.open()?))
+        Ok(self.faulty(self.location.open()?))
     }
 
     fn stage(&self) -> Result<Box<dyn StagedStore>, Fault> {
         Ok(Box::new(Staged {
             store: self.clone(),
-            staging: self.place.stage()?,
+            staging: self.location.stage()?,
         }))
     }
 }
@@ -136,8 +136,8 @@ impl Storage for FaultyStorage {
         self.storage.disk_bytes()
     }
 
-    fn has_room(&self, bytes: u64) -> bool {
-        !self.faults.lock().is_full && self.storage.has_room(bytes)
+    fn has_capacity(&self, bytes: u64) -> bool {
+        !self.faults.lock().is_full && self.storage.has_capacity(bytes)
     }
 }
 

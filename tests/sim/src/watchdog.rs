@@ -7,14 +7,14 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// Time limit for one second of virtual time. It usually takes a small part of this.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Watches the run of `seed` as long as it is polled. If time does not advance, it ends the
 /// process, because a thread that never waits cannot be ended in another way.
 pub(crate) async fn watch(seed: u64) {
     let (second, seconds) = mpsc::channel();
     std::thread::spawn(move || {
-        if stands_still(&seconds, PATIENCE) {
+        if is_stalled(&seconds, TIMEOUT) {
             eprintln!(
                 "seed {seed} does not end: a task runs without waiting; see where: make sim SEED={seed}"
             );
@@ -26,10 +26,10 @@ pub(crate) async fn watch(seed: u64) {
     }
 }
 
-/// Returns true when no second has passed for `patience`, or false when the run has ended.
-fn stands_still(seconds: &Receiver<()>, patience: Duration) -> bool {
+/// Returns true when no second has passed for `timeout`, or false when the run has ended.
+fn is_stalled(seconds: &Receiver<()>, timeout: Duration) -> bool {
     loop {
-        match seconds.recv_timeout(patience) {
+        match seconds.recv_timeout(timeout) {
             Ok(()) => {}
             Err(error) => return error == RecvTimeoutError::Timeout,
         }
@@ -40,8 +40,8 @@ fn stands_still(seconds: &Receiver<()>, patience: Duration) -> bool {
 fn a_run_stands_still_when_no_second_passes_and_not_when_it_ends() {
     let (second, seconds) = mpsc::channel();
     second.send(()).unwrap();
-    assert!(stands_still(&seconds, Duration::ZERO));
+    assert!(is_stalled(&seconds, Duration::ZERO));
     second.send(()).unwrap();
     drop(second);
-    assert!(!stands_still(&seconds, Duration::ZERO));
+    assert!(!is_stalled(&seconds, Duration::ZERO));
 }

@@ -9,6 +9,8 @@ use proto::etcdserverpb::{
     AuthUserDeleteRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
     WatchCreateRequest,
 };
+use testkit::TIMEOUT;
+use testkit_member::Member;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -18,7 +20,7 @@ use crate::auth::{
     add_user, auth, grant_role, log_in, secured_with, secured_with_signed_tokens, with,
 };
 use crate::gateway::{read_until, send};
-use crate::support::{Member, PATIENCE, assert_refused, put};
+use crate::support::{assert_refused, put};
 use crate::watch::Stream;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -62,9 +64,9 @@ async fn open(member: &Member, settings: &[u8]) -> TcpStream {
 }
 
 /// Reads to the end. Returns whether the server sent this error before it disconnected.
-async fn was_told_to_calm(mut stream: TcpStream) -> bool {
+async fn got_enhance_your_calm(mut stream: TcpStream) -> bool {
     let mut read = Vec::new();
-    let _ = timeout(PATIENCE, stream.read_to_end(&mut read))
+    let _ = timeout(TIMEOUT, stream.read_to_end(&mut read))
         .await
         .expect("the server hangs up");
     let mut rest = &read[..];
@@ -81,7 +83,7 @@ async fn was_told_to_calm(mut stream: TcpStream) -> bool {
 
 /// Checks that other clients are served.
 async fn assert_serves(member: &Member) {
-    timeout(PATIENCE, async {
+    timeout(TIMEOUT, async {
         member.kv().await.put(put("other", "v")).await
     })
     .await
@@ -101,7 +103,7 @@ async fn who_opens_streams_to_reset_them_is_hung_up_on() {
         })
         .collect();
     let _ = stream.write_all(&burst).await;
-    assert!(was_told_to_calm(stream).await);
+    assert!(got_enhance_your_calm(stream).await);
     assert_serves(&member).await;
     member.stop().await;
 }
@@ -120,7 +122,7 @@ async fn who_never_ends_its_headers_is_hung_up_on() {
             break;
         }
     }
-    assert!(was_told_to_calm(stream).await);
+    assert!(got_enhance_your_calm(stream).await);
     assert_serves(&member).await;
     member.stop().await;
 }
@@ -130,9 +132,9 @@ async fn who_asks_without_listening_is_not_listened_to() {
     let member = Member::start().await;
     let ping = frame(PING, 0, 0, b"anybody?");
     let settings = frame(SETTINGS, 0, 0, &[]);
-    for question in [ping, settings] {
+    for request in [ping, settings] {
         let mut stream = open(&member, &[]).await;
-        let flood = question.repeat(8192);
+        let flood = request.repeat(8192);
         let mut sent = 0;
         // Unread answers fill the connection, and then the server stops reading.
         while let Ok(written) = timeout(Duration::from_secs(1), stream.write_all(&flood)).await {
@@ -163,7 +165,7 @@ fn literal(name: &str, value: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn who_takes_no_answer_holds_nobody_up() {
+async fn who_takes_no_response_holds_nobody_up() {
     let member = Member::start().await;
     let value = vec![7; 1_000_000].into();
     member
@@ -198,21 +200,21 @@ async fn who_takes_no_answer_holds_nobody_up() {
             .expect("a message");
     }
     let mut first = [0; 9];
-    timeout(PATIENCE, stream.read_exact(&mut first))
+    timeout(TIMEOUT, stream.read_exact(&mut first))
         .await
         .expect("settings in time")
         .expect("settings");
     assert_serves(&member).await;
     let begun = std::time::Instant::now();
     member.stop().await;
-    assert!(begun.elapsed() < PATIENCE, "stopping is bounded");
+    assert!(begun.elapsed() < TIMEOUT, "stopping is bounded");
 }
 
 #[tokio::test]
 async fn an_early_refusal_keeps_an_http1_connection_or_announces_its_end() {
     let member = Member::start().await;
     let mut stream = member.connect().await;
-    let mut ask = async |headers: &str, body: &[u8]| {
+    let mut request = async |headers: &str, body: &[u8]| {
         let head = format!("POST /v1/none HTTP/1.1\r\nhost: member\r\n{headers}\r\n\r\n");
         stream
             .write_all(&[head.as_bytes(), body].concat())
@@ -221,16 +223,16 @@ async fn an_early_refusal_keeps_an_http1_connection_or_announces_its_end() {
         read_until(&mut stream, "}").await
     };
     for _ in 0..2 {
-        let answer = ask("content-length: 60000", &vec![b' '; 60_000]).await;
+        let response = request("content-length: 60000", &vec![b' '; 60_000]).await;
         assert!(
-            answer.starts_with("HTTP/1.1 404 ") && !answer.contains("connection: close"),
-            "{answer}"
+            response.starts_with("HTTP/1.1 404 ") && !response.contains("connection: close"),
+            "{response}"
         );
     }
-    let answer = ask("content-length: 60000\r\nexpect: 100-continue", b"").await;
+    let response = request("content-length: 60000\r\nexpect: 100-continue", b"").await;
     assert!(
-        answer.starts_with("HTTP/1.1 404 ") && answer.contains("connection: close"),
-        "{answer}"
+        response.starts_with("HTTP/1.1 404 ") && response.contains("connection: close"),
+        "{response}"
     );
     member.stop().await;
 }
@@ -252,7 +254,7 @@ async fn unfinished_requests(member: &Member, token: &str) -> TcpStream {
         .write_all(&unfinished)
         .await
         .expect("heads without bodies");
-    let first_answer = async {
+    let first_response = async {
         let mut head = [0; 9];
         while head[3] != HEADERS {
             stream.read_exact(&mut head).await.expect("a frame");
@@ -260,7 +262,7 @@ async fn unfinished_requests(member: &Member, token: &str) -> TcpStream {
             stream.read_exact(&mut payload).await.expect("its payload");
         }
     };
-    timeout(PATIENCE, first_answer).await.expect("a bound");
+    timeout(TIMEOUT, first_response).await.expect("a bound");
     stream
 }
 
@@ -294,8 +296,8 @@ async fn unfinished_requests_block_no_other_user_no_login_and_no_probe() {
             .await
             .expect("the pool of another user");
         for path in ["/health", "/livez", "/readyz"] {
-            let answer = member.http(&format!("GET {path} HTTP/1.1")).await;
-            assert!(answer.starts_with("HTTP/1.1 200 "), "{path}: {answer}");
+            let response = member.http(&format!("GET {path} HTTP/1.1")).await;
+            assert!(response.starts_with("HTTP/1.1 200 "), "{path}: {response}");
         }
     }
     member.stop().await;
@@ -423,7 +425,7 @@ async fn a_client_that_opens_connections_without_end_keeps_no_other_out() {
         "a connection in use stays"
     );
     assert!(
-        !was_told_to_calm(idle.remove(0)).await,
+        !got_enhance_your_calm(idle.remove(0)).await,
         "it was only closed"
     );
     member.stop().await;
@@ -463,21 +465,21 @@ async fn an_address_asks_as_much_as_it_may_and_gives_back_all_it_has() {
         "etcdserver: too many requests",
     );
     for path in ["/v3/kv/range", "/v1/kv/k"] {
-        let mut answer = String::new();
+        let mut response = String::new();
         for _ in 0..100 {
             let method = if path.starts_with("/v3") {
                 "POST"
             } else {
                 "GET"
             };
-            answer = member
+            response = member
                 .http(&format!("{method} {path} HTTP/1.1\r\ncontent-length: 0"))
                 .await;
-            if answer.starts_with("HTTP/1.1 429 ") {
+            if response.starts_with("HTTP/1.1 429 ") {
                 break;
             }
         }
-        assert!(answer.starts_with("HTTP/1.1 429 "), "{path}: {answer}");
+        assert!(response.starts_with("HTTP/1.1 429 "), "{path}: {response}");
     }
     lease
         .lease_revoke(LeaseRevokeRequest { id: 7 })

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use api::{Audit, AuditPlace, AuditScope, Options};
+use api::{Audit, AuditScope, AuditTarget, Options};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::kv_client::KvClient;
@@ -10,15 +10,17 @@ use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
+use testkit::TIMEOUT;
+use testkit_member::Member;
 use tonic::Code;
 
 use crate::auth::{get, log_in, secured_with, with};
-use crate::support::{Member, PATIENCE, assert_refused, put};
+use crate::support::{assert_refused, put};
 
 /// A member with users, and with its log in `folder`.
 async fn audited(folder: &Path, scope: AuditScope) -> (Member, Audit, PathBuf) {
     let path = folder.join("audit.log");
-    let audit = Audit::open(AuditPlace::File(path.clone()), scope).expect("a file");
+    let audit = Audit::open(AuditTarget::File(path.clone()), scope).expect("a file");
     let member = Box::pin(secured_with(Options {
         audit: Some(audit.clone()),
         ..Options::default()
@@ -182,8 +184,8 @@ async fn who_changed_what_is_written_down_over_every_way_in() {
         watch
             .message()
             .await
-            .expect("an answer")
-            .expect("an answer")
+            .expect("a response")
+            .expect("a response")
             .canceled
     );
 
@@ -193,16 +195,16 @@ async fn who_changed_what_is_written_down_over_every_way_in() {
     }
     assert_eq!(lines.len(), EXPECTED.len(), "{text}");
     for secret in ["value-", "password", &token, &root, "token-of-nobody"] {
-        let told = text
+        let reported = text
             .replace("invalid user ID or password", "")
             .replace("UserChangePassword", "");
-        assert!(!told.contains(secret), "{secret} is in the log: {text}");
+        assert!(!reported.contains(secret), "{secret} is in the log: {text}");
     }
     member.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reads_are_written_down_if_wanted_and_answers_nobody_waited_for() {
+async fn reads_are_written_down_if_wanted_and_responds_to_nobody_waited_for() {
     let folder = tempfile::tempdir().expect("a folder");
     let (member, audit, path) = audited(folder.path(), AuditScope::All).await;
     let token = log_in(&member, "root").await;
@@ -229,7 +231,7 @@ async fn reads_are_written_down_if_wanted_and_answers_nobody_waited_for() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, written)
+    tokio::time::timeout(TIMEOUT, written)
         .await
         .expect("a line in time");
     let (_, lines) = lines(&audit, &path);

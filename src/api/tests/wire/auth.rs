@@ -16,12 +16,14 @@ use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{CampaignRequest, LeaderRequest};
 use proto::v3lockpb::lock_client::LockClient;
 use proto::v3lockpb::{LockRequest, UnlockRequest};
-use tokio::time::{Instant, timeout};
+use testkit::{Poller, TIMEOUT};
+use testkit_member::Member;
+use tokio::time::timeout;
 use tokio_stream::StreamExt;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use crate::support::{Member, PATIENCE, assert_refused, put};
+use crate::support::{assert_refused, put};
 use crate::watch::Stream;
 
 pub(crate) const READ: i32 = 0;
@@ -89,13 +91,13 @@ pub(crate) async fn auth(member: &Member) -> AuthClient<Channel> {
 }
 
 pub(crate) async fn log_in(member: &Member, name: &str) -> String {
-    let asked = pb::AuthenticateRequest {
+    let request = pb::AuthenticateRequest {
         name: name.to_owned(),
         password: format!("{name}-password"),
     };
     auth(member)
         .await
-        .authenticate(asked)
+        .authenticate(request)
         .await
         .expect("a token")
         .into_inner()
@@ -170,8 +172,8 @@ pub(crate) async fn secured_with_signed_tokens(options: Options) -> Member {
 
 type Call = fn(Channel, Option<String>) -> BoxFuture<'static, Code>;
 
-fn code<T>(answer: Result<T, Status>) -> Code {
-    answer.err().map_or(Code::Ok, |status| status.code())
+fn code<T>(response: Result<T, Status>) -> Code {
+    response.err().map_or(Code::Ok, |status| status.code())
 }
 
 macro_rules! call {
@@ -193,8 +195,8 @@ async fn keep_alive(id: i64, channel: Channel, token: Option<String>) -> Code {
         token.as_deref(),
         tokio_stream::once(pb::LeaseKeepAliveRequest { id }),
     );
-    let answers = LeaseClient::new(channel).lease_keep_alive(renewals).await;
-    code(answers.expect("a stream").into_inner().message().await)
+    let responses = LeaseClient::new(channel).lease_keep_alive(renewals).await;
+    code(responses.expect("a stream").into_inner().message().await)
 }
 
 const OK: Code = Code::Ok;
@@ -203,7 +205,7 @@ const NO: Code = Code::PermissionDenied;
 const ARGUMENT: Code = Code::InvalidArgument;
 const UNKNOWN: Code = Code::NotFound;
 
-/// The answer of each method to root, the writer, the reader, a user without a role, and an
+/// The response of each method to root, the writer, the reader, a user without a role, and an
 /// anonymous caller.
 fn table() -> Vec<(&'static str, Call, [Code; 5])> {
     vec![
@@ -609,7 +611,7 @@ async fn a_flood_of_writes_waits_for_the_places_of_its_user() {
 }
 
 #[tokio::test]
-async fn every_method_answers_every_kind_of_user() {
+async fn every_method_responds_to_every_kind_of_user() {
     let member = secured().await;
     let channel = member.channel().await;
     let mut tokens = Vec::new();
@@ -618,15 +620,15 @@ async fn every_method_answers_every_kind_of_user() {
     }
     tokens.push(None);
     for (name, call, expected) in table() {
-        let mut answered = Vec::new();
+        let mut responded = Vec::new();
         for token in &tokens {
-            answered.push(call(channel.clone(), token.clone()).await);
+            responded.push(call(channel.clone(), token.clone()).await);
         }
-        assert_eq!(answered, expected, "{name}");
+        assert_eq!(responded, expected, "{name}");
     }
     for (name, call, _) in table() {
-        let answered = call(channel.clone(), Some("no token".to_owned())).await;
-        assert_eq!(answered, Code::Unauthenticated, "{name}");
+        let responded = call(channel.clone(), Some("no token".to_owned())).await;
+        assert_eq!(responded, Code::Unauthenticated, "{name}");
     }
     member.stop().await;
 }
@@ -635,7 +637,7 @@ async fn every_method_answers_every_kind_of_user() {
 async fn a_password_gives_a_token_and_a_wrong_one_tells_nothing() {
     let member = secured().await;
     let mut auth = auth(&member).await;
-    let asked = |name: &str, password: &str| pb::AuthenticateRequest {
+    let request = |name: &str, password: &str| pb::AuthenticateRequest {
         name: name.to_owned(),
         password: password.to_owned(),
     };
@@ -647,7 +649,7 @@ async fn a_password_gives_a_token_and_a_wrong_one_tells_nothing() {
         ("reader", ""),
     ] {
         assert_refused(
-            auth.authenticate(asked(name, password)).await,
+            auth.authenticate(request(name, password)).await,
             Code::InvalidArgument,
             failed,
         );
@@ -663,7 +665,7 @@ async fn a_password_gives_a_token_and_a_wrong_one_tells_nothing() {
         .expect("a user");
     let unwanted = "auth: authentication failed, password was given for no password user";
     assert_refused(
-        auth.authenticate(asked("certified", "x")).await,
+        auth.authenticate(request("certified", "x")).await,
         Code::Unknown,
         unwanted,
     );
@@ -716,11 +718,12 @@ async fn a_password_gives_a_token_and_a_wrong_one_tells_nothing() {
         invalid,
     );
     assert_refused(
-        auth.authenticate(asked("reader", "reader-password")).await,
+        auth.authenticate(request("reader", "reader-password"))
+            .await,
         Code::InvalidArgument,
         failed,
     );
-    auth.authenticate(asked("reader", "other"))
+    auth.authenticate(request("reader", "other"))
         .await
         .expect("a token");
 
@@ -732,7 +735,7 @@ async fn a_password_gives_a_token_and_a_wrong_one_tells_nothing() {
         .expect("authentication is off");
     let off = "etcdserver: authentication is not enabled";
     assert_refused(
-        auth.authenticate(asked("reader", "other")).await,
+        auth.authenticate(request("reader", "other")).await,
         Code::FailedPrecondition,
         off,
     );
@@ -767,7 +770,7 @@ async fn a_hash_without_a_password_does_not_set_the_empty_password() {
 }
 
 #[tokio::test]
-async fn roles_and_permissions_are_told_as_they_were_granted() {
+async fn roles_and_permissions_are_reported_as_they_were_granted() {
     let member = secured().await;
     let mut auth = auth(&member).await;
     let root = log_in(&member, "root").await;
@@ -835,7 +838,7 @@ async fn roles_and_permissions_are_told_as_they_were_granted() {
 }
 
 #[tokio::test]
-async fn who_may_not_watch_is_told_as_etcd_tells() {
+async fn who_may_not_watch_is_reported_as_etcd_tells() {
     let member = secured().await;
     let reader = log_in(&member, "reader").await;
     let watch = |token: Option<String>, key: &'static str, range_end: &'static str| {
@@ -909,12 +912,12 @@ async fn a_watcher_ends_with_the_right_to_watch() {
         request_union: Some(RequestUnion::CreateRequest(create)),
     };
     // The request stream stays open, and so does the watcher.
-    let asked = tokio_stream::once(create).chain(tokio_stream::pending());
+    let request = tokio_stream::once(create).chain(tokio_stream::pending());
     let reader = log_in(&member, "reader").await;
     let stream = member
         .watch()
         .await
-        .watch(with(Some(&reader), asked))
+        .watch(with(Some(&reader), request))
         .await
         .expect("a stream");
     let mut stream = stream.into_inner();
@@ -986,9 +989,9 @@ async fn waits_and_streams_of_locks_and_elections_end_with_the_right_to_them() {
         .campaign(with(Some(&root), candidacy()))
         .await
         .expect("it leads");
-    let asked = with(Some(&reader), LeaderRequest { name: "e".into() });
+    let request = with(Some(&reader), LeaderRequest { name: "e".into() });
     let mut observed = election
-        .observe(asked)
+        .observe(request)
         .await
         .expect("a stream")
         .into_inner();
@@ -1005,7 +1008,7 @@ async fn waits_and_streams_of_locks_and_elections_end_with_the_right_to_them() {
     let stands = tokio::spawn(async move { other_election.campaign(second).await });
     let mut kv = member.kv().await;
     let mut until = async |key: &'static str, end: &'static str, count: i64| {
-        let deadline = Instant::now() + PATIENCE;
+        let poller = Poller::start();
         while kv
             .range(with(Some(&root), get(key, end)))
             .await
@@ -1014,10 +1017,9 @@ async fn waits_and_streams_of_locks_and_elections_end_with_the_right_to_them() {
             .count
             != count
         {
-            assert!(
-                Instant::now() < deadline,
-                "fewer or more than {count} keys are below {key}"
-            );
+            poller
+                .wait(&format!("fewer or more than {count} keys are below {key}"))
+                .await;
         }
     };
     until("l/", "l0", 2).await;
@@ -1034,7 +1036,7 @@ async fn waits_and_streams_of_locks_and_elections_end_with_the_right_to_them() {
     }
     let denied = "etcdserver: permission denied";
     assert_refused(
-        timeout(PATIENCE, waits)
+        timeout(TIMEOUT, waits)
             .await
             .expect("in time")
             .expect("no panic"),
@@ -1042,7 +1044,7 @@ async fn waits_and_streams_of_locks_and_elections_end_with_the_right_to_them() {
         denied,
     );
     assert_refused(
-        timeout(PATIENCE, stands)
+        timeout(TIMEOUT, stands)
             .await
             .expect("in time")
             .expect("no panic"),
@@ -1050,9 +1052,7 @@ async fn waits_and_streams_of_locks_and_elections_end_with_the_right_to_them() {
         denied,
     );
     assert_refused(
-        timeout(PATIENCE, observed.message())
-            .await
-            .expect("in time"),
+        timeout(TIMEOUT, observed.message()).await.expect("in time"),
         NO,
         denied,
     );
@@ -1076,12 +1076,12 @@ async fn the_watchers_of_a_user_have_a_limit_over_all_streams() {
         let create = pb::WatchRequest {
             request_union: Some(RequestUnion::CreateRequest(create)),
         };
-        let asked = tokio_stream::iter(vec![create; count]).chain(tokio_stream::pending());
+        let request = tokio_stream::iter(vec![create; count]).chain(tokio_stream::pending());
         let token = log_in(&member, user).await;
         let mut stream = member
             .watch()
             .await
-            .watch(with(Some(&token), asked))
+            .watch(with(Some(&token), request))
             .await
             .expect("a stream")
             .into_inner();
@@ -1110,7 +1110,7 @@ async fn the_watchers_of_a_user_have_a_limit_over_all_streams() {
 }
 
 #[tokio::test]
-async fn who_may_not_watch_hears_so_in_its_turn() {
+async fn who_may_not_watch_is_notified_in_order() {
     let member = secured().await;
     let reader = log_in(&member, "reader").await;
     let create = |key: &'static str| {
@@ -1148,7 +1148,7 @@ async fn who_may_not_watch_hears_so_in_its_turn() {
 async fn over_http_nobody_is_401_and_the_wrong_one_403() {
     let member = secured().await;
     let token = log_in(&member, "reader").await;
-    let ask = |line: &str, token: &str| {
+    let request = |line: &str, token: &str| {
         let authorization = if token.is_empty() {
             String::new()
         } else {
@@ -1158,7 +1158,7 @@ async fn over_http_nobody_is_401_and_the_wrong_one_403() {
         let member = &member;
         async move { member.http(&request).await }
     };
-    let nobody = ask("GET /v1/kv/b", "").await;
+    let nobody = request("GET /v1/kv/b", "").await;
     assert!(
         nobody.starts_with("HTTP/1.1 401 ")
             && nobody.to_lowercase().contains("www-authenticate: bearer"),
@@ -1173,12 +1173,12 @@ async fn over_http_nobody_is_401_and_the_wrong_one_403() {
         "credentials protect a member under any name: {browser}"
     );
     assert!(
-        ask("GET /v1/kv/b", "Bearer wrong")
+        request("GET /v1/kv/b", "Bearer wrong")
             .await
             .starts_with("HTTP/1.1 401 ")
     );
     let bearer = format!("Bearer {token}");
-    assert!(ask("GET /v1/kv/b", &bearer).await.ends_with("secret"));
+    assert!(request("GET /v1/kv/b", &bearer).await.ends_with("secret"));
     for line in [
         "GET /v1/kv/z",
         "DELETE /v1/kv/b",
@@ -1186,10 +1186,11 @@ async fn over_http_nobody_is_401_and_the_wrong_one_403() {
         "GET /v1/watch?prefix=",
         "GET /v1/locks/a",
     ] {
-        let answer = ask(line, &bearer).await;
+        let response = request(line, &bearer).await;
         assert!(
-            answer.starts_with("HTTP/1.1 403 ") && answer.contains("/problems/permission-denied"),
-            "{line}: {answer}"
+            response.starts_with("HTTP/1.1 403 ")
+                && response.contains("/problems/permission-denied"),
+            "{line}: {response}"
         );
     }
     for line in [
@@ -1199,7 +1200,10 @@ async fn over_http_nobody_is_401_and_the_wrong_one_403() {
         "GET /v1/watch?key=b",
         "PUT /v1/kv/b",
     ] {
-        assert!(ask(line, "").await.starts_with("HTTP/1.1 401 "), "{line}");
+        assert!(
+            request(line, "").await.starts_with("HTTP/1.1 401 "),
+            "{line}"
+        );
     }
     for line in [
         "GET /health",
@@ -1211,7 +1215,10 @@ async fn over_http_nobody_is_401_and_the_wrong_one_403() {
         "GET /console",
         "GET /",
     ] {
-        assert!(ask(line, "").await.starts_with("HTTP/1.1 200 "), "{line}");
+        assert!(
+            request(line, "").await.starts_with("HTTP/1.1 200 "),
+            "{line}"
+        );
     }
     member.stop().await;
 }
@@ -1245,17 +1252,20 @@ async fn a_user_asks_as_much_as_they_may_and_gives_back_all_they_have() {
         .await
         .expect("another user");
     for request in ["POST /v3/kv/range", "GET /v1/kv/b"] {
-        let mut answer = String::new();
+        let mut response = String::new();
         for _ in 0..100 {
             let head = format!(
                 "{request} HTTP/1.1\r\nauthorization: Bearer {writer}\r\ncontent-length: 0"
             );
-            answer = member.http(&head).await;
-            if answer.starts_with("HTTP/1.1 429 ") {
+            response = member.http(&head).await;
+            if response.starts_with("HTTP/1.1 429 ") {
                 break;
             }
         }
-        assert!(answer.starts_with("HTTP/1.1 429 "), "{request}: {answer}");
+        assert!(
+            response.starts_with("HTTP/1.1 429 "),
+            "{request}: {response}"
+        );
     }
     let mut lease = member.lease().await;
     for _ in 0..10 {
@@ -1313,7 +1323,7 @@ async fn a_user_does_not_renew_their_own_lease_with_a_foreign_key() {
     .expect("a put");
     // The refusal does not end the keepalives of other leases.
     let renewals = tokio_stream::iter([lease, 9].map(|id| pb::LeaseKeepAliveRequest { id }));
-    let mut answers = member
+    let mut responses = member
         .lease()
         .await
         .lease_keep_alive(with(Some(&writer), renewals))
@@ -1322,11 +1332,11 @@ async fn a_user_does_not_renew_their_own_lease_with_a_foreign_key() {
         .into_inner();
     for ttl in [0, 600] {
         assert_eq!(
-            answers
+            responses
                 .message()
                 .await
                 .expect("an open stream")
-                .expect("an answer")
+                .expect("a response")
                 .ttl,
             ttl
         );
@@ -1410,7 +1420,7 @@ async fn a_stream_with_a_token_is_kept_before_its_first_message() {
             .message()
             .await
             .expect("an open stream")
-            .expect("an answer")
+            .expect("a response")
             .created
     );
     assert_eq!(
@@ -1418,7 +1428,7 @@ async fn a_stream_with_a_token_is_kept_before_its_first_message() {
             .message()
             .await
             .expect("an open stream")
-            .expect("an answer")
+            .expect("a response")
             .ttl,
         600
     );

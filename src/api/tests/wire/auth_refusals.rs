@@ -2,6 +2,7 @@
 
 use api::Options;
 use proto::etcdserverpb as pb;
+use testkit_member::Member;
 use tokio::task::JoinSet;
 use tonic::Code;
 
@@ -9,7 +10,7 @@ use crate::auth::{
     READ, add_role, add_user, allow, auth, get, grant_role, log_in, secured_with_signed_tokens,
     with,
 };
-use crate::support::{Member, assert_refused};
+use crate::support::assert_refused;
 
 #[tokio::test]
 async fn changes_of_users_and_roles_are_refused_in_etcds_words() {
@@ -104,23 +105,23 @@ async fn more_passwords_than_can_wait_are_too_many_requests() {
     })
     .await;
     let client = auth(&member).await;
-    let mut asked = JoinSet::new();
+    let mut request = JoinSet::new();
     for number in 0..1000 {
         let mut client = client.clone();
-        asked.spawn(async move { client.user_add(add_user(&number.to_string())).await });
+        request.spawn(async move { client.user_add(add_user(&number.to_string())).await });
     }
     let refused = loop {
-        let answer = asked
+        let response = request
             .join_next()
             .await
             .expect("a refusal")
-            .expect("an answer");
-        if answer.is_err() {
-            break answer;
+            .expect("a response");
+        if response.is_err() {
+            break response;
         }
     };
     assert_refused(refused, Code::Unknown, "etcdserver: too many requests");
-    drop(asked);
+    drop(request);
     member.stop().await;
 }
 

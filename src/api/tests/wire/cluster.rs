@@ -4,10 +4,11 @@ use proto::etcdserverpb::{
     MemberAddRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,
     MoveLeaderRequest, RangeRequest, StatusRequest, WatchRequest,
 };
+use testkit_member::{ELECTION_TIMEOUT, MEMBER_ID, Member};
 use tokio::time::Instant;
 use tonic::{Code, Request};
 
-use crate::support::{ELECTION_TIMEOUT, MEMBER_ID, Member, assert_refused, put};
+use crate::support::{assert_refused, put};
 
 fn add(url: &str, is_learner: bool) -> MemberAddRequest {
     MemberAddRequest {
@@ -108,7 +109,7 @@ async fn changes_of_members_are_refused_as_etcd_does() {
 }
 
 #[tokio::test]
-async fn without_a_leader_who_wants_one_hears_so_at_once() {
+async fn without_a_leader_who_wants_one_is_notified_at_once() {
     let member = Member::start_without_quorum().await;
     let mut kv = member.kv().await;
     let mut request = Request::new(put("k", "v"));

@@ -5,13 +5,15 @@ use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{
     CampaignRequest, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest, ResignRequest,
 };
-use tokio::time::{Instant, timeout};
+use testkit::{Poller, TIMEOUT};
+use testkit_member::Member;
+use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
 use crate::auth::{add_role, add_user, auth, grant_role};
 use crate::gateway::{read_until, send};
-use crate::support::{Member, PATIENCE, assert_refused, put};
+use crate::support::{assert_refused, put};
 
 async fn election(member: &Member) -> ElectionClient<Channel> {
     ElectionClient::new(member.channel().await)
@@ -42,7 +44,7 @@ async fn grant(member: &Member, count: i64) {
 
 /// Returns when this many candidates exist.
 async fn until_candidates(member: &Member, count: i64) {
-    let deadline = Instant::now() + PATIENCE;
+    let poller = Poller::start();
     let below = RangeRequest {
         key: "e/".into(),
         range_end: "e0".into(),
@@ -59,21 +61,20 @@ async fn until_candidates(member: &Member, count: i64) {
         .count
         != count
     {
-        assert!(
-            Instant::now() < deadline,
-            "there are not {count} candidates"
-        );
+        poller
+            .wait(&format!("there are not {count} candidates"))
+            .await;
     }
 }
 
 async fn elected(member: &Member, lease: i64, value: &'static str) -> LeaderKey {
-    let answer = election(member)
+    let response = election(member)
         .await
         .campaign(campaign(lease, value))
         .await
         .expect("an election")
         .into_inner();
-    answer.leader.expect("a leader's key")
+    response.leader.expect("a leader's key")
 }
 
 async fn proclaim(
@@ -85,19 +86,19 @@ async fn proclaim(
         leader: Some(leader.clone()),
         value: value.into(),
     };
-    let answer = election(member).await.proclaim(request).await?.into_inner();
-    Ok(answer.header.expect("a header").revision)
+    let response = election(member).await.proclaim(request).await?.into_inner();
+    Ok(response.header.expect("a header").revision)
 }
 
 /// Value and revision of the next observed leader.
 async fn observed(stream: &mut Streaming<LeaderResponse>) -> (String, i64) {
-    let answer = timeout(PATIENCE, stream.message())
+    let response = timeout(TIMEOUT, stream.message())
         .await
         .expect("one comes")
-        .expect("an answer")
+        .expect("a response")
         .expect("not the end");
-    let value = String::from_utf8(answer.kv.expect("a key").value.to_vec()).expect("text");
-    (value, answer.header.expect("a header").revision)
+    let value = String::from_utf8(response.kv.expect("a key").value.to_vec()).expect("text");
+    (value, response.header.expect("a header").revision)
 }
 
 #[tokio::test]

@@ -1,15 +1,16 @@
 //! Compression: only clients that send gzip get gzip, and decompressed messages are limited.
 
 use proto::etcdserverpb::{PutRequest, RangeRequest};
+use testkit_member::Member;
 use tonic::codec::CompressionEncoding::Gzip;
 use tonic::{Code, Request};
 
-use crate::support::{Member, assert_refused, put};
+use crate::support::{assert_refused, put};
 
 const ENCODING: &str = "grpc-encoding";
 
 #[tokio::test]
-async fn who_sends_gzip_is_answered_in_gzip() {
+async fn who_sends_gzip_is_served_in_gzip() {
     let member = Member::start().await;
     let value = "v".repeat(100_000);
     let mut compressing = member
@@ -28,24 +29,24 @@ async fn who_sends_gzip_is_answered_in_gzip() {
         key: "k".into(),
         ..RangeRequest::default()
     };
-    let answer = compressing.range(range()).await.expect("a range");
+    let response = compressing.range(range()).await.expect("a range");
     assert_eq!(
-        answer
+        response
             .metadata()
             .get(ENCODING)
             .map(|encoding| encoding.as_bytes()),
         Some(&b"gzip"[..])
     );
-    assert_eq!(answer.into_inner().kvs[0].value, value);
+    assert_eq!(response.into_inner().kvs[0].value, value);
     // Accepting gzip is not enough in etcd.
-    let answer = member
+    let response = member
         .kv()
         .await
         .accept_compressed(Gzip)
         .range(range())
         .await
         .expect("a range");
-    assert!(answer.metadata().get(ENCODING).is_none(), "{answer:?}");
+    assert!(response.metadata().get(ENCODING).is_none(), "{response:?}");
     member.stop().await;
 }
 

@@ -177,19 +177,19 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         "permission denied",
         AUTH_RULES,
-        "who_may_not_watch_is_told_as_etcd_tells",
+        "who_may_not_watch_is_reported_as_etcd_tells",
     ),
     ("invalid auth token", AUTH_RULES, PASSWORDS),
     // Unavailable
     (
         "no leader",
         "src/api/tests/wire/cluster.rs",
-        "without_a_leader_who_wants_one_hears_so_at_once",
+        "without_a_leader_who_wants_one_is_notified_at_once",
     ),
     (
         "request timed out",
         "src/api/tests/wire/cluster.rs",
-        "without_a_leader_who_wants_one_hears_so_at_once",
+        "without_a_leader_who_wants_one_is_notified_at_once",
     ),
     (
         "leader changed",
@@ -262,7 +262,7 @@ const ELECTION: &str = "src/api/tests/wire/election.rs";
 const DOWNGRADE: &str = "a_downgrade_is_checked_noted_and_cancelled";
 
 /// Errors of etcd that cannot occur here.
-const NEVER_SAID: &[(&str, &str)] = &[
+const NEVER_RETURNED: &[(&str, &str)] = &[
     (
         "member ID already exist",
         "etcd derives an id from the URLs and the second, so the same URLs get the same id twice in one second. Here the URLs are refused",
@@ -299,8 +299,8 @@ const NEVER_SAID: &[(&str, &str)] = &[
 
 #[test]
 fn every_error_has_a_test() {
-    let is_said = |(text, _): &&(&str, &str)| TABLE.iter().any(|(said, ..)| said == text);
-    assert_eq!(NEVER_SAID.iter().find(is_said), None);
+    let is_returned = |(text, _): &&(&str, &str)| TABLE.iter().any(|(message, ..)| message == text);
+    assert_eq!(NEVER_RETURNED.iter().find(is_returned), None);
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     for (text, file, test) in TABLE {
         let source = fs::read_to_string(root.join(file)).expect("a file of the project");

@@ -1,10 +1,12 @@
 //! The JSON gateway over real connections: both prefixes, streams, errors, limits and access rules.
 
 use api::{Names, Options};
+use testkit::TIMEOUT;
+use testkit_member::{Member, read_to_end};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::{Member, PATIENCE, put, read_to_end};
+use crate::support::put;
 
 /// Sends `body` to `path`.
 pub(crate) async fn send(member: &Member, path: &str, headers: &str, body: &str) -> TcpStream {
@@ -25,15 +27,18 @@ async fn post(member: &Member, path: &str, body: &str) -> String {
     read_to_end(send(member, path, "", body).await).await
 }
 
-fn body(answer: &str) -> &str {
-    answer.split_once("\r\n\r\n").expect("a head and a body").1
+fn body(response: &str) -> &str {
+    response
+        .split_once("\r\n\r\n")
+        .expect("a head and a body")
+        .1
 }
 
 /// Reads until `text` has arrived.
 pub(crate) async fn read_until(stream: &mut TcpStream, text: &str) -> String {
     let mut read = Vec::new();
     while !String::from_utf8_lossy(&read).contains(text) {
-        let count = tokio::time::timeout(PATIENCE, stream.read_buf(&mut read))
+        let count = tokio::time::timeout(TIMEOUT, stream.read_buf(&mut read))
             .await
             .expect("it comes")
             .expect("bytes");
@@ -49,18 +54,21 @@ pub(crate) async fn read_until(stream: &mut TcpStream, text: &str) -> String {
 #[tokio::test]
 async fn what_is_put_as_json_is_read_as_json_and_by_grpc() {
     let member = Member::start().await;
-    let answer = post(&member, "/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#).await;
-    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
+    let response = post(&member, "/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#).await;
+    assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
     for header in [
         "content-type: application/json",
         "grpc-metadata-content-type: application/grpc",
     ] {
-        assert!(answer.contains(&format!("\r\n{header}\r\n")), "{answer}");
+        assert!(
+            response.contains(&format!("\r\n{header}\r\n")),
+            "{response}"
+        );
     }
-    assert!(body(&answer).contains(r#""revision":"2""#), "{answer}");
+    assert!(body(&response).contains(r#""revision":"2""#), "{response}");
     for prefix in ["/v3", "/v3beta"] {
-        let answer = post(&member, &format!("{prefix}/kv/range"), r#"{"key":"Zm9v"}"#).await;
-        assert!(body(&answer).contains(r#""value":"YmFy""#), "{answer}");
+        let response = post(&member, &format!("{prefix}/kv/range"), r#"{"key":"Zm9v"}"#).await;
+        assert!(body(&response).contains(r#""value":"YmFy""#), "{response}");
     }
     member
         .kv()
@@ -68,18 +76,18 @@ async fn what_is_put_as_json_is_read_as_json_and_by_grpc() {
         .put(put("foo", "baz"))
         .await
         .expect("a put");
-    let answer = post(&member, "/v3/kv/range", r#"{"key":"Zm9v"}"#).await;
-    assert!(body(&answer).contains(r#""value":"YmF6""#), "{answer}");
+    let response = post(&member, "/v3/kv/range", r#"{"key":"Zm9v"}"#).await;
+    assert!(body(&response).contains(r#""value":"YmF6""#), "{response}");
     member.stop().await;
 }
 
 #[tokio::test]
 async fn a_path_may_begin_with_two_slashes() {
     let member = Member::start().await;
-    let answer = post(&member, "//v3/kv/range", r#"{"key":"Zm9v"}"#).await;
+    let response = post(&member, "//v3/kv/range", r#"{"key":"Zm9v"}"#).await;
     assert!(
-        answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.contains("revision"),
-        "{answer}"
+        response.starts_with("HTTP/1.1 200 OK\r\n") && response.contains("revision"),
+        "{response}"
     );
     member.stop().await;
 }
@@ -93,10 +101,10 @@ async fn an_empty_store_has_a_size_and_hashes() {
         ("hash", "hash"),
         ("hashkv", "hash"),
     ] {
-        let answer = post(&member, &format!("/v3/maintenance/{method}"), "{}").await;
+        let response = post(&member, &format!("/v3/maintenance/{method}"), "{}").await;
         assert!(
-            body(&answer).contains(&format!(r#""{field}":"#)),
-            "{method}: {answer}"
+            body(&response).contains(&format!(r#""{field}":"#)),
+            "{method}: {response}"
         );
     }
     member.stop().await;
@@ -124,21 +132,21 @@ async fn refusals_have_etcds_shape_and_codes() {
         ("/v3/kv/nothing", "{}", 404, refusal(5, "Not Found")),
         ("/v3/kv/range/", "{}", 404, refusal(5, "Not Found")),
     ] {
-        let answer = post(&member, path, request).await;
+        let response = post(&member, path, request).await;
         assert!(
-            answer.starts_with(&format!("HTTP/1.1 {status} ")),
-            "{path}: {answer}"
+            response.starts_with(&format!("HTTP/1.1 {status} ")),
+            "{path}: {response}"
         );
-        assert_eq!(body(&answer), expected, "{path}");
+        assert_eq!(body(&response), expected, "{path}");
     }
-    let answer = post(&member, "/v3/kv/range", "nonsense").await;
+    let response = post(&member, "/v3/kv/range", "nonsense").await;
     assert!(
-        answer.starts_with("HTTP/1.1 400 ") && body(&answer).contains(r#""code":3"#),
-        "{answer}"
+        response.starts_with("HTTP/1.1 400 ") && body(&response).contains(r#""code":3"#),
+        "{response}"
     );
-    let answer = member.http("GET /v3/kv/range HTTP/1.1").await;
-    assert!(answer.starts_with("HTTP/1.1 405 "), "{answer}");
-    assert_eq!(body(&answer), refusal(12, "Method Not Allowed"));
+    let response = member.http("GET /v3/kv/range HTTP/1.1").await;
+    assert!(response.starts_with("HTTP/1.1 405 "), "{response}");
+    assert_eq!(body(&response), refusal(12, "Method Not Allowed"));
     member.stop().await;
 }
 
@@ -168,7 +176,7 @@ async fn a_watch_goes_on_after_its_request_and_sees_what_comes() {
         event.contains(r#""events":[{"kv":{"key":"Zm9v","#),
         "{event}"
     );
-    member.begin_to_stop();
+    member.begin_shutdown();
     let end = read_to_end(watch).await;
     assert!(
         end.contains(
@@ -180,22 +188,22 @@ async fn a_watch_goes_on_after_its_request_and_sees_what_comes() {
 }
 
 #[tokio::test]
-async fn keepalives_are_answered_line_by_line_and_end_with_their_requests() {
+async fn keepalives_are_served_line_by_line_and_end_with_their_requests() {
     let member = Member::start().await;
     post(&member, "/v3/lease/grant", r#"{"ID":7,"TTL":60}"#).await;
-    let answer = post(&member, "/v3/lease/keepalive", r#"{"ID":7} {"ID":"8"}"#).await;
-    let lines: Vec<_> = answer
+    let response = post(&member, "/v3/lease/keepalive", r#"{"ID":7} {"ID":"8"}"#).await;
+    let lines: Vec<_> = response
         .lines()
         .filter(|line| line.starts_with(r#"{"result""#))
         .collect();
-    assert_eq!(lines.len(), 2, "{answer}");
-    assert!(lines[0].ends_with(r#""ID":"7","TTL":"60"}}"#), "{answer}");
+    assert_eq!(lines.len(), 2, "{response}");
+    assert!(lines[0].ends_with(r#""ID":"7","TTL":"60"}}"#), "{response}");
     assert!(
         lines[1].ends_with(r#""ID":"8"}}"#),
-        "a lease that is not there has no TTL: {answer}"
+        "a lease that is not there has no TTL: {response}"
     );
-    let answer = post(&member, "/v3/lease/keepalive", "nonsense").await;
-    assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
+    let response = post(&member, "/v3/lease/keepalive", "nonsense").await;
+    assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
     member.stop().await;
 }
 
@@ -207,21 +215,21 @@ async fn bodies_are_bounded_as_messages_are() {
     })
     .await;
     let put = |bytes: usize| format!(r#"{{"key":"Zm9v","value":"{}"}}"#, "A".repeat(bytes));
-    let answer = post(&member, "/v3/kv/put", &put(1200)).await;
+    let response = post(&member, "/v3/kv/put", &put(1200)).await;
     assert!(
-        answer.starts_with("HTTP/1.1 200 "),
-        "900 bytes as a message: {answer}"
+        response.starts_with("HTTP/1.1 200 "),
+        "900 bytes as a message: {response}"
     );
-    let answer = post(&member, "/v3/kv/put", &put(1600)).await;
-    assert!(answer.starts_with("HTTP/1.1 429 "), "{answer}");
+    let response = post(&member, "/v3/kv/put", &put(1600)).await;
+    assert!(response.starts_with("HTTP/1.1 429 "), "{response}");
     assert!(
-        body(&answer).contains("grpc: received message larger than max (1208 vs. 1000)"),
-        "{answer}"
+        body(&response).contains("grpc: received message larger than max (1208 vs. 1000)"),
+        "{response}"
     );
-    let answer = post(&member, "/v3/kv/put", &put(2400)).await;
+    let response = post(&member, "/v3/kv/put", &put(2400)).await;
     assert!(
-        answer.starts_with("HTTP/1.1 429 ") && body(&answer).contains("more than 2000 bytes"),
-        "{answer}"
+        response.starts_with("HTTP/1.1 429 ") && body(&response).contains("more than 2000 bytes"),
+        "{response}"
     );
     member.stop().await;
 }
@@ -233,8 +241,8 @@ async fn methods_that_are_switched_off_are_not_there() {
         ..Options::default()
     })
     .await;
-    let answer = post(&member, "/v3/kv/range", r#"{"key":"Zm9v"}"#).await;
-    assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
+    let response = post(&member, "/v3/kv/range", r#"{"key":"Zm9v"}"#).await;
+    assert!(response.starts_with("HTTP/1.1 404 "), "{response}");
     member.stop().await;
 }
 
@@ -249,25 +257,25 @@ async fn pages_of_other_sites_get_what_the_list_allows() {
         "OPTIONS /v3/kv/range HTTP/1.1",
     ] {
         for sent_by in ["origin: https://site", "sec-fetch-site: cross-site"] {
-            let answer = member.http(&format!("{line}\r\n{sent_by}")).await;
+            let response = member.http(&format!("{line}\r\n{sent_by}")).await;
             assert!(
-                answer.starts_with("HTTP/1.1 403 ") && answer.contains("--cors"),
-                "{line} {sent_by}: {answer}"
+                response.starts_with("HTTP/1.1 403 ") && response.contains("--cors"),
+                "{line} {sent_by}: {response}"
             );
-            assert!(!answer.contains("access-control"), "{answer}");
+            assert!(!response.contains("access-control"), "{response}");
             assert_eq!(
-                answer.contains("\"code\":\"origin-not-allowed\""),
+                response.contains("\"code\":\"origin-not-allowed\""),
                 line.contains("/v1/"),
-                "{answer}"
+                "{response}"
             );
         }
     }
-    let answer = member
+    let response = member
         .http("GET /console HTTP/1.1\r\nsec-fetch-site: cross-site")
         .await;
     assert!(
-        answer.starts_with("HTTP/1.1 200 ") && answer.contains("frame-ancestors 'none'"),
-        "{answer}"
+        response.starts_with("HTTP/1.1 200 ") && response.contains("frame-ancestors 'none'"),
+        "{response}"
     );
     member.stop().await;
     let origins = Names::of(&["https://site".to_owned()]);
@@ -276,32 +284,32 @@ async fn pages_of_other_sites_get_what_the_list_allows() {
         ..Options::default()
     })
     .await;
-    let answer = member
+    let response = member
         .http("GET /v1/kv/foo HTTP/1.1\r\norigin: https://site")
         .await;
     assert!(
-        answer.contains("access-control-allow-origin: https://site\r\n"),
-        "{answer}"
+        response.contains("access-control-allow-origin: https://site\r\n"),
+        "{response}"
     );
     assert!(
-        answer.contains("access-control-expose-headers: etag, location, revision, request-id"),
-        "{answer}"
+        response.contains("access-control-expose-headers: etag, location, revision, request-id"),
+        "{response}"
     );
     let preflight = "OPTIONS /v1/locks/a/claims HTTP/1.1\r\norigin: https://site\r\naccess-control-request-method: PATCH";
-    let answer = member.http(preflight).await;
+    let response = member.http(preflight).await;
     assert!(
-        answer.starts_with("HTTP/1.1 200 ") && answer.contains("access-control-max-age: 600"),
-        "{answer}"
+        response.starts_with("HTTP/1.1 200 ") && response.contains("access-control-max-age: 600"),
+        "{response}"
     );
     for allowed in ["PATCH", "if-lock", "idempotency-key", "last-event-id"] {
-        assert!(answer.contains(allowed), "{allowed}: {answer}");
+        assert!(response.contains(allowed), "{allowed}: {response}");
     }
-    let answer = member
+    let response = member
         .http("GET /v1/kv/foo HTTP/1.1\r\norigin: https://other")
         .await;
     assert!(
-        answer.starts_with("HTTP/1.1 403 ") && !answer.contains("access-control"),
-        "{answer}"
+        response.starts_with("HTTP/1.1 403 ") && !response.contains("access-control"),
+        "{response}"
     );
     member.stop().await;
 }
@@ -312,36 +320,36 @@ async fn pages_of_other_sites_get_what_the_list_allows() {
 async fn without_authentication_a_page_needs_a_name_of_this_member() {
     let member = Member::start().await;
     for (method, path) in [("GET", "/v1/kv/foo"), ("POST", "/v3/kv/range")] {
-        let ask = async |target: &str| {
+        let request = async |target: &str| {
             member
                 .http(&format!(
                     "{method} {target} HTTP/1.1\r\nsec-fetch-site: same-origin"
                 ))
                 .await
         };
-        let answer = ask(path).await;
+        let response = request(path).await;
         assert!(
-            answer.starts_with("HTTP/1.1 403 ") && answer.contains("--host-whitelist"),
-            "{answer}"
+            response.starts_with("HTTP/1.1 403 ") && response.contains("--host-whitelist"),
+            "{response}"
         );
-        let answer = ask(&format!("http://localhost{path}")).await;
-        assert!(!answer.starts_with("HTTP/1.1 403 "), "{answer}");
+        let response = request(&format!("http://localhost{path}")).await;
+        assert!(!response.starts_with("HTTP/1.1 403 "), "{response}");
     }
     member.stop().await;
 }
 
 #[tokio::test]
-async fn a_server_answers_to_its_names_only() {
+async fn a_server_responds_to_its_names_only() {
     let hosts = Names::of(&["quorate.local".to_owned()]);
     let member = Member::start_with(Options {
         hosts,
         ..Options::default()
     })
     .await;
-    let answer = member.http("GET /version HTTP/1.1").await;
+    let response = member.http("GET /version HTTP/1.1").await;
     assert!(
-        answer.starts_with("HTTP/1.1 421 ") && answer.contains("--host-whitelist"),
-        "{answer}"
+        response.starts_with("HTTP/1.1 421 ") && response.contains("--host-whitelist"),
+        "{response}"
     );
     member
         .kv()
@@ -365,10 +373,10 @@ async fn a_method_takes_no_longer_than_its_client_gives_it() {
         r#"{"name":"bA=="}"#,
     )
     .await;
-    let answer = read_to_end(waits).await;
+    let response = read_to_end(waits).await;
     assert!(
-        answer.starts_with("HTTP/1.1 504 ") && body(&answer) == late,
-        "{answer}"
+        response.starts_with("HTTP/1.1 504 ") && body(&response) == late,
+        "{response}"
     );
     let watches = send(
         &member,
@@ -377,11 +385,11 @@ async fn a_method_takes_no_longer_than_its_client_gives_it() {
         r#"{"create_request":{"key":"YQ=="}}"#,
     )
     .await;
-    let answer = read_to_end(watches).await;
-    let created = answer.find(r#""created":true"#);
-    let ended = answer.find("context deadline exceeded");
-    assert!(created.is_some() && created < ended, "{answer}");
-    let answer = read_to_end(
+    let response = read_to_end(watches).await;
+    let created = response.find(r#""created":true"#);
+    let ended = response.find("context deadline exceeded");
+    assert!(created.is_some() && created < ended, "{response}");
+    let response = read_to_end(
         send(
             &member,
             "/v3/kv/range",
@@ -392,8 +400,8 @@ async fn a_method_takes_no_longer_than_its_client_gives_it() {
     )
     .await;
     assert!(
-        answer.starts_with("HTTP/1.1 400 ") && answer.contains("invalid grpc-timeout"),
-        "{answer}"
+        response.starts_with("HTTP/1.1 400 ") && response.contains("invalid grpc-timeout"),
+        "{response}"
     );
     member.stop().await;
 }

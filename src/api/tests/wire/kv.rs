@@ -2,14 +2,15 @@
 
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::response_op::Response as OpAnswer;
+use proto::etcdserverpb::response_op::Response as OpResponse;
 use proto::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     ResponseHeader, TxnRequest,
 };
+use testkit_member::{CLUSTER_ID, MEMBER_ID, Member};
 use tonic::{Code, Request};
 
-use crate::support::{CLUSTER_ID, MEMBER_ID, Member, assert_refused, put};
+use crate::support::{assert_refused, put};
 
 fn get(key: &'static str) -> RangeRequest {
     RangeRequest {
@@ -28,24 +29,24 @@ fn op(request: Op) -> RequestOp {
 async fn a_key_is_put_read_and_deleted() {
     let member = Member::start().await;
     let mut kv = member.kv().await;
-    let answer = kv.put(put("k", "1")).await.expect("a put").into_inner();
-    let header = answer.header.expect("a header");
+    let response = kv.put(put("k", "1")).await.expect("a put").into_inner();
+    let header = response.header.expect("a header");
     assert_eq!(
         (header.cluster_id, header.member_id, header.revision),
         (CLUSTER_ID, MEMBER_ID, 2)
     );
-    assert!(header.raft_term > 0 && answer.prev_kv.is_none());
+    assert!(header.raft_term > 0 && response.prev_kv.is_none());
 
     let again = PutRequest {
         prev_kv: true,
         ..put("k", "2")
     };
-    let answer = kv.put(again).await.expect("a put").into_inner();
-    assert_eq!(answer.prev_kv.expect("the version before").value, "1");
+    let response = kv.put(again).await.expect("a put").into_inner();
+    assert_eq!(response.prev_kv.expect("the version before").value, "1");
 
-    let answer = kv.range(get("k")).await.expect("a range").into_inner();
-    let [pair] = &answer.kvs[..] else {
-        panic!("{answer:?}")
+    let response = kv.range(get("k")).await.expect("a range").into_inner();
+    let [pair] = &response.kvs[..] else {
+        panic!("{response:?}")
     };
     assert_eq!(
         (
@@ -56,33 +57,36 @@ async fn a_key_is_put_read_and_deleted() {
         ),
         (2, 3, 2, &b"2"[..])
     );
-    assert_eq!((answer.count, answer.more), (1, false));
+    assert_eq!((response.count, response.more), (1, false));
 
     let delete = DeleteRangeRequest {
         key: "k".into(),
         prev_kv: true,
         ..Default::default()
     };
-    let answer = kv
+    let response = kv
         .delete_range(delete.clone())
         .await
         .expect("a delete")
         .into_inner();
     assert_eq!(
         (
-            answer.deleted,
-            answer.prev_kvs.len(),
-            answer.header.expect("a header").revision
+            response.deleted,
+            response.prev_kvs.len(),
+            response.header.expect("a header").revision
         ),
         (1, 1, 4)
     );
-    let answer = kv
+    let response = kv
         .delete_range(delete)
         .await
         .expect("a delete")
         .into_inner();
     assert_eq!(
-        (answer.deleted, answer.header.expect("a header").revision),
+        (
+            response.deleted,
+            response.header.expect("a header").revision
+        ),
         (0, 4)
     );
     member.stop().await;
@@ -128,19 +132,19 @@ async fn a_transaction_takes_its_branch_and_nests_bare_headers() {
         failure: vec![op(Op::RequestRange(get("k")))],
     };
     for (succeeded, revision) in [(true, 2), (false, 2)] {
-        let answer = kv
+        let response = kv
             .txn(txn.clone())
             .await
             .expect("a transaction")
             .into_inner();
-        let header = answer.header.expect("a header");
+        let header = response.header.expect("a header");
         assert_eq!(
-            (answer.succeeded, header.revision, header.member_id),
+            (response.succeeded, header.revision, header.member_id),
             (succeeded, revision, MEMBER_ID)
         );
-        let inner = match answer.responses[0].response.as_ref().expect("an answer") {
-            OpAnswer::ResponsePut(put) => put.header,
-            OpAnswer::ResponseRange(range) => {
+        let inner = match response.responses[0].response.as_ref().expect("a response") {
+            OpResponse::ResponsePut(put) => put.header,
+            OpResponse::ResponseRange(range) => {
                 assert_eq!(range.kvs[0].value, "v");
                 range.header
             }
@@ -180,7 +184,7 @@ async fn a_transaction_that_writes_reads_older_revisions() {
         op(Op::RequestTxn(inner)),
         op(Op::RequestRange(get("k"))),
     ];
-    let answer = kv
+    let response = kv
         .txn(TxnRequest {
             success,
             ..Default::default()
@@ -188,21 +192,21 @@ async fn a_transaction_that_writes_reads_older_revisions() {
         .await
         .expect("a transaction")
         .into_inner();
-    let value = |answer: &OpAnswer| match answer {
-        OpAnswer::ResponseRange(answer) => answer.kvs[0].value.clone(),
+    let value = |response: &OpResponse| match response {
+        OpResponse::ResponseRange(response) => response.kvs[0].value.clone(),
         other => panic!("{other:?}"),
     };
-    let answers: Vec<OpAnswer> = answer
+    let responses: Vec<OpResponse> = response
         .responses
         .into_iter()
-        .filter_map(|answer| answer.response)
+        .filter_map(|response| response.response)
         .collect();
-    let OpAnswer::ResponseTxn(inner) = &answers[2] else {
-        panic!("{answers:?}")
+    let OpResponse::ResponseTxn(inner) = &responses[2] else {
+        panic!("{responses:?}")
     };
-    let inner = inner.responses[0].response.as_ref().expect("an answer");
+    let inner = inner.responses[0].response.as_ref().expect("a response");
     assert_eq!(
-        [value(&answers[0]), value(inner), value(&answers[3])],
+        [value(&responses[0]), value(inner), value(&responses[3])],
         ["1", "1", "3"]
     );
     member.stop().await;
@@ -316,12 +320,12 @@ async fn compacted_history_is_refused() {
         revision,
         physical: true,
     };
-    let answer = kv
+    let response = kv
         .compact(compact(3))
         .await
         .expect("a compaction")
         .into_inner();
-    assert_eq!(answer.header.expect("a header").revision, 4);
+    assert_eq!(response.header.expect("a header").revision, 4);
     let compacted = "etcdserver: mvcc: required revision has been compacted";
     assert_refused(
         kv.range(RangeRequest {
@@ -335,7 +339,7 @@ async fn compacted_history_is_refused() {
     assert_refused(kv.compact(compact(3)).await, Code::OutOfRange, compacted);
     let future = "etcdserver: mvcc: required revision is a future revision";
     assert_refused(kv.compact(compact(9)).await, Code::OutOfRange, future);
-    let answer = kv
+    let response = kv
         .range(RangeRequest {
             revision: 3,
             ..get("k")
@@ -343,7 +347,7 @@ async fn compacted_history_is_refused() {
         .await
         .expect("a range")
         .into_inner();
-    assert_eq!(answer.kvs[0].value, "2");
+    assert_eq!(response.kvs[0].value, "2");
     member.stop().await;
 }
 

@@ -3,11 +3,13 @@
 
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, WatchCreateRequest, WatchRequest};
+use testkit::TIMEOUT;
+use testkit_member::Member;
 use tokio::time::timeout;
 use tonic::codec::CompressionEncoding::Gzip;
 
 use crate::gateway::{read_until, send};
-use crate::support::{Member, PATIENCE, put};
+use crate::support::put;
 
 const VALUE_BYTES: [usize; 6] = [1, 40_000, 40_001, 2, 3, 50_000];
 
@@ -57,7 +59,7 @@ async fn large_and_small_events_keep_their_order_also_in_gzip() {
     for mut stream in streams {
         let mut lengths = Vec::new();
         while lengths.len() < VALUE_BYTES.len() {
-            let response = timeout(PATIENCE, stream.message())
+            let response = timeout(TIMEOUT, stream.message())
                 .await
                 .expect("in time")
                 .expect("no error");

@@ -4,15 +4,16 @@ use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, PutRequest, RangeRequest,
 };
+use testkit_member::Member;
 use tonic::Code;
 
-use crate::support::{Member, assert_refused, put};
+use crate::support::{assert_refused, put};
 
 fn grant(id: i64, ttl: i64) -> LeaseGrantRequest {
     LeaseGrantRequest { id, ttl }
 }
 
-fn look(id: i64) -> LeaseTimeToLiveRequest {
+fn ttl_request(id: i64) -> LeaseTimeToLiveRequest {
     LeaseTimeToLiveRequest { id, keys: true }
 }
 
@@ -43,14 +44,14 @@ async fn a_lease_holds_keys_and_takes_them_along() {
         .await
         .expect("a put");
     }
-    let life = lease
-        .lease_time_to_live(look(7))
+    let lifetime = lease
+        .lease_time_to_live(ttl_request(7))
         .await
         .expect("a look")
         .into_inner();
-    assert!((500..=600).contains(&life.ttl), "{}", life.ttl);
+    assert!((500..=600).contains(&lifetime.ttl), "{}", lifetime.ttl);
     assert_eq!(
-        (life.granted_ttl, life.keys),
+        (lifetime.granted_ttl, lifetime.keys),
         (600, vec!["a".into(), "b".into()])
     );
 
@@ -105,26 +106,26 @@ async fn ids_are_chosen_and_ttls_are_raised() {
 }
 
 #[tokio::test]
-async fn keepalives_are_answered_one_for_one() {
+async fn keepalives_are_served_one_for_one() {
     let member = Member::start().await;
     let mut lease = member.lease().await;
     lease.lease_grant(grant(7, 60)).await.expect("a lease");
     let requests = tokio_stream::iter([7, 8, 7].map(|id| LeaseKeepAliveRequest { id }));
-    let mut answers = lease
+    let mut responses = lease
         .lease_keep_alive(requests)
         .await
         .expect("a stream")
         .into_inner();
     for (id, ttl) in [(7, 60), (8, 0), (7, 60)] {
-        let answer = answers
+        let response = responses
             .message()
             .await
-            .expect("an answer")
+            .expect("a response")
             .expect("not the end");
-        assert_eq!((answer.id, answer.ttl), (id, ttl));
-        assert_eq!(answer.header.expect("a header").revision, 1);
+        assert_eq!((response.id, response.ttl), (id, ttl));
+        assert_eq!(response.header.expect("a header").revision, 1);
     }
-    assert_eq!(answers.message().await.expect("an end"), None);
+    assert_eq!(responses.message().await.expect("an end"), None);
     member.stop().await;
 }
 
@@ -149,11 +150,14 @@ async fn refusals_have_etcds_codes_and_texts() {
         Code::NotFound,
         "etcdserver: requested lease not found",
     );
-    let life = lease
-        .lease_time_to_live(look(99))
+    let lifetime = lease
+        .lease_time_to_live(ttl_request(99))
         .await
         .expect("no error")
         .into_inner();
-    assert_eq!((life.id, life.ttl, life.granted_ttl), (99, -1, 0));
+    assert_eq!(
+        (lifetime.id, lifetime.ttl, lifetime.granted_ttl),
+        (99, -1, 0)
+    );
     member.stop().await;
 }

@@ -9,17 +9,18 @@ use proto::etcdserverpb::{
 use proto::mvccpb::KeyValue;
 use proto::v3lockpb::lock_client::LockClient;
 use proto::v3lockpb::{LockRequest, UnlockRequest};
-use tokio::time::Instant;
+use testkit::Poller;
+use testkit_member::Member;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::support::{Member, PATIENCE, assert_refused, put};
+use crate::support::{assert_refused, put};
 
 async fn lock(member: &Member) -> LockClient<Channel> {
     LockClient::new(member.channel().await)
 }
 
-fn ask(lease: i64) -> LockRequest {
+fn lock_request(lease: i64) -> LockRequest {
     LockRequest {
         name: "lk".into(),
         lease,
@@ -56,9 +57,9 @@ async fn claims(member: &Member) -> Vec<KeyValue> {
 
 /// Returns when this many claims exist.
 async fn until_claims(member: &Member, count: usize) {
-    let deadline = Instant::now() + PATIENCE;
+    let poller = Poller::start();
     while claims(member).await.len() != count {
-        assert!(Instant::now() < deadline, "there are not {count} claims");
+        poller.wait(&format!("there are not {count} claims")).await;
     }
 }
 
@@ -68,7 +69,7 @@ async fn a_lock_is_an_ordinary_key_and_passes_to_who_waits() {
     grant(&member, 2).await;
     let held = lock(&member)
         .await
-        .lock(ask(1))
+        .lock(lock_request(1))
         .await
         .expect("a lock")
         .into_inner();
@@ -79,7 +80,7 @@ async fn a_lock_is_an_ordinary_key_and_passes_to_who_waits() {
     for _ in 0..2 {
         let again = lock(&member)
             .await
-            .lock(ask(1))
+            .lock(lock_request(1))
             .await
             .expect("the same")
             .into_inner();
@@ -99,7 +100,7 @@ async fn a_lock_is_an_ordinary_key_and_passes_to_who_waits() {
     );
 
     let mut client = lock(&member).await;
-    let waiting = tokio::spawn(async move { client.lock(ask(2)).await });
+    let waiting = tokio::spawn(async move { client.lock(lock_request(2)).await });
     until_claims(&member, 2).await;
     assert!(!waiting.is_finished());
     let unlocked = lock(&member)
@@ -129,7 +130,7 @@ async fn without_a_lease_one_of_a_minute_is_granted() {
     let member = Member::start().await;
     let held = lock(&member)
         .await
-        .lock(ask(0))
+        .lock(lock_request(0))
         .await
         .expect("a lock")
         .into_inner();
@@ -137,18 +138,21 @@ async fn without_a_lease_one_of_a_minute_is_granted() {
         panic!("one claim")
     };
     assert_eq!(held.key, format!("lk/{:x}", claim.lease));
-    let look = LeaseTimeToLiveRequest {
+    let ttl_request = LeaseTimeToLiveRequest {
         id: claim.lease,
         keys: true,
     };
-    let life = member
+    let lifetime = member
         .lease()
         .await
-        .lease_time_to_live(look)
+        .lease_time_to_live(ttl_request)
         .await
         .expect("a look")
         .into_inner();
-    assert_eq!((life.granted_ttl, &life.keys), (60, &vec![held.key]));
+    assert_eq!(
+        (lifetime.granted_ttl, &lifetime.keys),
+        (60, &vec![held.key])
+    );
     member.stop().await;
 }
 
@@ -156,9 +160,13 @@ async fn without_a_lease_one_of_a_minute_is_granted() {
 async fn k01_a_waiter_whose_session_ends_is_told_at_once() {
     let member = Member::start().await;
     grant(&member, 2).await;
-    lock(&member).await.lock(ask(1)).await.expect("a lock");
+    lock(&member)
+        .await
+        .lock(lock_request(1))
+        .await
+        .expect("a lock");
     let mut client = lock(&member).await;
-    let waiting = tokio::spawn(async move { client.lock(ask(2)).await });
+    let waiting = tokio::spawn(async move { client.lock(lock_request(2)).await });
     until_claims(&member, 2).await;
     member
         .lease()
@@ -172,7 +180,7 @@ async fn k01_a_waiter_whose_session_ends_is_told_at_once() {
         "mutex: session is expired",
     );
     for lease in [2, 99, -7] {
-        let refused = lock(&member).await.lock(ask(lease)).await;
+        let refused = lock(&member).await.lock(lock_request(lease)).await;
         assert_refused(
             refused,
             Code::Unknown,
@@ -184,12 +192,16 @@ async fn k01_a_waiter_whose_session_ends_is_told_at_once() {
 }
 
 #[tokio::test]
-async fn a_call_that_is_given_up_gives_its_place_back() {
+async fn a_call_that_is_given_up_gives_its_position_back() {
     let member = Member::start().await;
     grant(&member, 2).await;
-    lock(&member).await.lock(ask(1)).await.expect("a lock");
+    lock(&member)
+        .await
+        .lock(lock_request(1))
+        .await
+        .expect("a lock");
     let mut client = lock(&member).await;
-    let waiting = tokio::spawn(async move { client.lock(ask(2)).await });
+    let waiting = tokio::spawn(async move { client.lock(lock_request(2)).await });
     until_claims(&member, 2).await;
     waiting.abort();
     until_claims(&member, 1).await;
@@ -201,7 +213,11 @@ async fn a_call_that_is_given_up_gives_its_place_back() {
 async fn unlocking_deletes_claims_and_nothing_else() {
     let member = Member::start().await;
     grant(&member, 2).await;
-    lock(&member).await.lock(ask(1)).await.expect("a lock");
+    lock(&member)
+        .await
+        .lock(lock_request(1))
+        .await
+        .expect("a lock");
     let mut kv = member.kv().await;
     // A key that was never a claim, and one that is named after one lease and attached to another.
     kv.put(put("lk/config", "v")).await.expect("a put");
@@ -243,7 +259,7 @@ async fn a_lock_that_is_held_too_often_is_refused() {
         ..Default::default()
     };
     member.kv().await.put(claim).await.expect("a put");
-    let refused = lock(&member).await.lock(ask(1)).await;
+    let refused = lock(&member).await.lock(lock_request(1)).await;
     let text = "mutex: the session holds the lock under as many names as it may";
     assert_refused(refused, Code::FailedPrecondition, text);
     member.stop().await;
@@ -253,11 +269,15 @@ async fn a_lock_that_is_held_too_often_is_refused() {
 async fn calls_that_wait_end_when_the_member_stops() {
     let member = Member::start().await;
     grant(&member, 2).await;
-    lock(&member).await.lock(ask(1)).await.expect("a lock");
+    lock(&member)
+        .await
+        .lock(lock_request(1))
+        .await
+        .expect("a lock");
     let mut client = lock(&member).await;
-    let waiting = tokio::spawn(async move { client.lock(ask(2)).await });
+    let waiting = tokio::spawn(async move { client.lock(lock_request(2)).await });
     until_claims(&member, 2).await;
-    member.begin_to_stop();
+    member.begin_shutdown();
     assert_refused(
         waiting.await.expect("no panic"),
         Code::Unavailable,
@@ -271,7 +291,7 @@ async fn calls_that_wait_end_when_the_member_stops() {
 async fn a_lock_without_a_name_does_not_read_a_large_store() {
     let member = Member::start().await;
     let handle = member.handle();
-    let numbers = (0..=node::LINE_KEYS_MAX).collect::<Vec<_>>();
+    let numbers = (0..=node::WAIT_QUEUE_KEYS_MAX).collect::<Vec<_>>();
     let put = |number| {
         Op::Put(model::PutRequest {
             key: format!("/{number:06}").into(),

@@ -1,8 +1,6 @@
 //! Alarms, the quota, defragmentation and checksums.
 
-use std::time::Duration;
-
-use node::Upkeep;
+use node::MaintenanceConfig;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::{
@@ -10,19 +8,20 @@ use proto::etcdserverpb::{
     DowngradeInfo, DowngradeRequest, HashRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
     LeaseRevokeRequest, PutRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest,
 };
-use tokio::time::{Instant, sleep};
+use testkit::Poller;
+use testkit_member::{MEMBER_ID, Member};
 use tonic::Code;
 
-use crate::support::{MEMBER_ID, Member, PATIENCE, assert_refused, put};
+use crate::support::{assert_refused, put};
 
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const CORRUPT: &str = "etcdserver: corrupt cluster";
 
 /// A quota for some values of [`VALUE_BYTES`].
-fn small() -> Upkeep {
-    Upkeep {
+fn small() -> MaintenanceConfig {
+    MaintenanceConfig {
         quota_bytes: Some(64 * 1024),
-        ..Upkeep::default()
+        ..MaintenanceConfig::default()
     }
 }
 
@@ -39,19 +38,19 @@ fn alarm(action: AlarmAction, member_id: u64, kind: AlarmType) -> AlarmRequest {
 }
 
 async fn change(member: &Member, request: AlarmRequest) -> Vec<AlarmMember> {
-    let answer = member
+    let response = member
         .maintenance()
         .await
         .alarm(request)
         .await
-        .expect("an answer")
+        .expect("a response")
         .into_inner();
     assert!(
-        answer
+        response
             .header
             .is_some_and(|header| header.member_id == MEMBER_ID && header.revision > 0)
     );
-    answer.alarms
+    response.alarms
 }
 
 async fn alarms(member: &Member) -> Vec<AlarmMember> {
@@ -208,7 +207,7 @@ async fn without_space_nothing_that_takes_some_is_admitted() {
         kept.into_inner()
             .message()
             .await
-            .expect("an answer")
+            .expect("a response")
             .expect("one")
             .ttl,
         60
@@ -310,7 +309,7 @@ async fn while_data_differ_nothing_is_written() {
 
 #[tokio::test]
 async fn a_quota_ends_writing_and_space_brings_it_back() {
-    let member = Member::start_looking_after(small()).await;
+    let member = Member::start_with_maintenance(small()).await;
     let mut kv = member.kv().await;
     // Old versions do not count towards the quota of live data.
     for _ in 0..7 {
@@ -349,7 +348,7 @@ async fn a_quota_ends_writing_and_space_brings_it_back() {
 
 #[tokio::test]
 async fn a_quota_bounds_history_and_compaction_brings_space_back() {
-    let member = Member::start_looking_after(small()).await;
+    let member = Member::start_with_maintenance(small()).await;
     let mut kv = member.kv().await;
     let mut revision = 0;
     let refusal = loop {
@@ -379,21 +378,20 @@ async fn a_quota_bounds_history_and_compaction_brings_space_back() {
 }
 
 async fn until_no_alarm(member: &Member) {
-    let deadline = Instant::now() + PATIENCE;
+    let poller = Poller::start();
     while !alarms(member).await.is_empty() {
-        assert!(Instant::now() < deadline, "the alarm has not ended");
-        sleep(Duration::from_millis(50)).await;
+        poller.wait("the alarm has not ended").await;
     }
 }
 
 #[tokio::test]
 async fn a_quota_counts_the_dearer_branch_and_leases() {
-    let tiny = Upkeep {
+    let tiny = MaintenanceConfig {
         quota_bytes: Some(300),
         frees_quota_alarm: false,
-        ..Upkeep::default()
+        ..MaintenanceConfig::default()
     };
-    let member = Member::start_looking_after(tiny).await;
+    let member = Member::start_with_maintenance(tiny).await;
     let mut kv = member.kv().await;
     kv.put(put("k", "v")).await.expect("a put");
     let value: &'static str = "v23456789012345678901234567890123456789012345";
@@ -428,23 +426,22 @@ async fn the_store_is_defragmented_while_it_is_used() {
     for number in 0..20 {
         kv.put(large(format!("k{number}"))).await.expect("a put");
     }
-    let answer = member
+    let response = member
         .maintenance()
         .await
         .defragment(DefragmentRequest {})
         .await
-        .expect("an answer")
+        .expect("a response")
         .into_inner();
-    assert_eq!(answer.header, None);
+    assert_eq!(response.header, None);
     kv.put(put("k", "meanwhile")).await.expect("a put");
-    let deadline = Instant::now() + PATIENCE;
+    let poller = Poller::start();
     while !member
         .http("GET /metrics HTTP/1.1")
         .await
         .contains("etcd_disk_backend_defrag_duration_seconds_count 1")
     {
-        assert!(Instant::now() < deadline, "it has not ended");
-        sleep(Duration::from_millis(50)).await;
+        poller.wait("it has not ended").await;
     }
     let range = RangeRequest {
         key: "k".into(),
@@ -463,14 +460,14 @@ async fn the_store_is_defragmented_while_it_is_used() {
 async fn a_checksum_of_everything_changes_with_anything() {
     let member = Member::start().await;
     let hash = || async {
-        let answer = member
+        let response = member
             .maintenance()
             .await
             .hash(HashRequest {})
             .await
             .expect("a checksum")
             .into_inner();
-        (answer.hash, answer.header.expect("a header").revision)
+        (response.hash, response.header.expect("a header").revision)
     };
     let empty = hash().await;
     assert_eq!(empty, hash().await);
@@ -490,7 +487,7 @@ async fn a_checksum_of_everything_changes_with_anything() {
 async fn a_downgrade_is_checked_noted_and_cancelled() {
     let member = Member::start().await;
     let mut maintenance = member.maintenance().await;
-    let ask = |action, version: &str| DowngradeRequest {
+    let request = |action, version: &str| DowngradeRequest {
         action,
         version: version.to_owned(),
     };
@@ -501,29 +498,29 @@ async fn a_downgrade_is_checked_noted_and_cancelled() {
     let target = "etcdserver: invalid downgrade target version";
     for action in [validate, enable] {
         assert_refused(
-            maintenance.downgrade(ask(action, "soon")).await,
+            maintenance.downgrade(request(action, "soon")).await,
             Code::InvalidArgument,
             format,
         );
         assert_refused(
-            maintenance.downgrade(ask(action, "3.4")).await,
+            maintenance.downgrade(request(action, "3.4")).await,
             Code::InvalidArgument,
             target,
         );
     }
-    let answer = maintenance
-        .downgrade(ask(validate, "3.5"))
+    let response = maintenance
+        .downgrade(request(validate, "3.5"))
         .await
-        .expect("an answer")
+        .expect("a response")
         .into_inner();
     assert_eq!(
-        (answer.version.as_str(), answer.header.is_some()),
+        (response.version.as_str(), response.header.is_some()),
         ("3.6", true)
     );
     maintenance
-        .downgrade(ask(enable, "3.5"))
+        .downgrade(request(enable, "3.5"))
         .await
-        .expect("an answer");
+        .expect("a response");
     let status = maintenance
         .status(StatusRequest {})
         .await
@@ -536,19 +533,19 @@ async fn a_downgrade_is_checked_noted_and_cancelled() {
             target_version: "3.5.0".to_owned()
         })
     );
-    let under_way = "etcdserver: cluster has a downgrade job in progress";
+    let in_progress = "etcdserver: cluster has a downgrade job in progress";
     for action in [validate, enable] {
         assert_refused(
-            maintenance.downgrade(ask(action, "3.5")).await,
+            maintenance.downgrade(request(action, "3.5")).await,
             Code::FailedPrecondition,
-            under_way,
+            in_progress,
         );
     }
     for _ in 0..2 {
         maintenance
-            .downgrade(ask(cancel, ""))
+            .downgrade(request(cancel, ""))
             .await
-            .expect("an answer, even without a downgrade");
+            .expect("a response, even without a downgrade");
     }
     let status = maintenance
         .status(StatusRequest {})

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use api::{Audit, AuditPlace, AuditScope, Options};
+use api::{Audit, AuditScope, AuditTarget, Options};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest};
+use testkit_member::{MEMBER_ID, Member};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{MEMBER_ID, Member, put};
+use crate::support::put;
 
 /// Prefixes of metrics.
 const PREFIXES: [&str; 5] = ["etcd_", "grpc_server_", "process_", "os_", "quorate_"];
@@ -94,7 +95,7 @@ fn a_call_that_waits_for_a_lock_is_not_slow() {
 async fn dashboard_and_alerts_name_what_is_served() {
     let folder = tempfile::tempdir().expect("a directory");
     let audit = Audit::open(
-        AuditPlace::File(folder.path().join("audit.log")),
+        AuditTarget::File(folder.path().join("audit.log")),
         AuditScope::Changes,
     )
     .expect("a file");
@@ -108,7 +109,7 @@ async fn dashboard_and_alerts_name_what_is_served() {
     let watch =
         "GET /v1/watch?prefix=k HTTP/1.1\r\nhost: member\r\naccept: text/event-stream\r\n\r\n";
     events.write_all(watch.as_bytes()).await.expect("a request");
-    events.read_u8().await.expect("an answer");
+    events.read_u8().await.expect("a response");
     let alarm = AlarmRequest {
         action: AlarmAction::Activate.into(),
         member_id: MEMBER_ID,

@@ -3,6 +3,7 @@
 use http::uri::PathAndQuery;
 use model::MemberId;
 use proto::etcdserverpb::{HashKvRequest, MemberListRequest, SnapshotRequest, StatusRequest};
+use testkit_member::{CLUSTER_ID, MEMBER_ID, Member};
 use tonic::client::Grpc;
 use tonic::{Code, Request};
 use tonic_health::pb::HealthCheckRequest;
@@ -14,7 +15,7 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
-use crate::support::{CLUSTER_ID, MEMBER_ID, Member, assert_refused, large, put};
+use crate::support::{assert_refused, large, put};
 
 #[tokio::test]
 async fn the_member_lists_itself() {
@@ -202,7 +203,7 @@ async fn health_is_of_the_whole_server() {
             service: String::new(),
         })
         .await
-        .expect("an answer")
+        .expect("a response")
         .into_inner();
     assert_eq!(whole.status, i32::from(ServingStatus::Serving));
     let unknown = health
@@ -240,9 +241,9 @@ async fn what_is_not_served_is_named() {
     ] {
         grpc.ready().await.expect("a connection");
         let codec = ProstCodec::<MemberListRequest, MemberListRequest>::default();
-        let asked = Request::new(MemberListRequest::default());
+        let request = Request::new(MemberListRequest::default());
         let refused = grpc
-            .unary(asked, PathAndQuery::from_static(path), codec)
+            .unary(request, PathAndQuery::from_static(path), codec)
             .await;
         assert_refused(refused, Code::Unimplemented, reason);
     }
@@ -257,19 +258,19 @@ async fn reflection_lists_what_is_served() {
         host: String::new(),
         message_request: Some(MessageRequest::ListServices(String::new())),
     };
-    let mut answers = reflection
+    let mut responses = reflection
         .server_reflection_info(tokio_stream::iter([list]))
         .await
         .expect("a stream")
         .into_inner();
-    let answer = answers
+    let response = responses
         .message()
         .await
-        .expect("an answer")
+        .expect("a response")
         .expect("not the end")
         .message_response;
-    let Some(MessageResponse::ListServicesResponse(list)) = answer else {
-        panic!("{answer:?}")
+    let Some(MessageResponse::ListServicesResponse(list)) = response else {
+        panic!("{response:?}")
     };
     let names: Vec<&str> = list
         .service

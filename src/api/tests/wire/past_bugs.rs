@@ -9,9 +9,10 @@ use proto::etcdserverpb::{
     WatchProgressRequest,
 };
 use proto::mvccpb::event::EventType;
+use testkit_member::Member;
 use tonic::Code;
 
-use crate::support::{Member, assert_refused, put};
+use crate::support::{assert_refused, put};
 use crate::watch::Stream;
 
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
@@ -72,7 +73,7 @@ async fn k16_a_delete_at_the_compact_revision_is_still_told() {
 
 /// 20221: a watcher from a future revision received events and progress of earlier ones.
 #[tokio::test]
-async fn k19_a_watcher_of_the_future_hears_nothing_of_the_past() {
+async fn k19_a_watcher_of_the_future_receives_nothing_of_the_past() {
     let member = Member::start().await;
     let mut kv = member.kv().await;
     let mut stream = Stream::open(&member).await;
@@ -80,7 +81,7 @@ async fn k19_a_watcher_of_the_future_hears_nothing_of_the_past() {
     for value in ["2", "3", "4", "5"] {
         kv.put(put("k", value)).await.expect("a put");
         stream
-            .ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
+            .send_request(RequestUnion::ProgressRequest(WatchProgressRequest {}))
             .await;
     }
     kv.put(put("k", "6")).await.expect("a put");
@@ -103,7 +104,7 @@ async fn k23_a_watch_begins_exactly_where_it_is_asked_to() {
         let mut stream = Stream::open(&member).await;
         stream.create(watch("k", 1)).await;
         assert_eq!(
-            told_until(&mut stream, revision).await,
+            received_until(&mut stream, revision).await,
             (2..=revision).collect::<Vec<_>>()
         );
     }
@@ -124,7 +125,7 @@ async fn k23_a_watch_begins_exactly_where_it_is_asked_to() {
     }
     for (start, first, mut stream) in streams {
         assert_eq!(
-            told_until(&mut stream, 7).await,
+            received_until(&mut stream, 7).await,
             (first..=7).collect::<Vec<_>>(),
             "from {start}"
         );
@@ -143,19 +144,19 @@ async fn k23_a_watch_begins_exactly_where_it_is_asked_to() {
 }
 
 /// The revisions of all events up to that of `last`.
-async fn told_until(stream: &mut Stream, last: i64) -> Vec<i64> {
-    let mut told = Vec::new();
-    while told.last() != Some(&last) {
+async fn received_until(stream: &mut Stream, last: i64) -> Vec<i64> {
+    let mut reported = Vec::new();
+    while reported.last() != Some(&last) {
         let response = stream.next().await;
         assert!(!response.canceled, "{response:?}");
-        told.extend(
+        reported.extend(
             response
                 .events
                 .into_iter()
                 .map(|event| event.kv.expect("a pair").mod_revision),
         );
     }
-    told
+    reported
 }
 
 /// 15220, 17507: a progress notification came before the events that it covers.
@@ -174,7 +175,7 @@ async fn k11_progress_never_overtakes_events() {
     let mut seen = 1;
     while seen < 201 {
         stream
-            .ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
+            .send_request(RequestUnion::ProgressRequest(WatchProgressRequest {}))
             .await;
         let response = stream.next().await;
         let revision = response.header.expect("a header").revision;
@@ -208,13 +209,13 @@ async fn a_revoked_lease_is_not_kept_alive() {
             .lease_keep_alive(tokio_stream::iter([LeaseKeepAliveRequest { id }]))
             .await
             .expect("a stream");
-        let answer = kept
+        let response = kept
             .into_inner()
             .message()
             .await
-            .expect("an answer")
+            .expect("a response")
             .expect("one");
-        assert_eq!((answer.id, answer.ttl), (id, 0));
+        assert_eq!((response.id, response.ttl), (id, 0));
     }
     member.stop().await;
 }

@@ -6,6 +6,8 @@ use api::Options;
 use proto::etcdserverpb::{
     PutRequest, RangeRequest, WatchCreateRequest, WatchRequest, watch_request::RequestUnion,
 };
+use testkit::{Poller, TIMEOUT, with_frozen_clock};
+use testkit_member::{Member, read_to_end};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -14,11 +16,11 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Request};
 use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 
-use crate::support::{Member, PATIENCE, assert_refused, put, read_to_end};
+use crate::support::{assert_refused, put};
 
 const DEADLINE: Duration = Duration::from_millis(100);
 
-fn hasty() -> Options {
+fn short_timeouts() -> Options {
     Options {
         head_deadline: DEADLINE,
         ..Options::default()
@@ -28,11 +30,11 @@ fn hasty() -> Options {
 #[tokio::test]
 async fn both_versions_of_http_share_the_port() {
     let member = Member::start().await;
-    let answer = member.http("GET /version HTTP/1.1").await;
-    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
+    let response = member.http("GET /version HTTP/1.1").await;
+    assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
     assert!(
-        answer.ends_with(r#"{"etcdserver":"3.6.14","etcdcluster":"3.6.0","storage":"3.6.0"}"#),
-        "{answer}"
+        response.ends_with(r#"{"etcdserver":"3.6.14","etcdcluster":"3.6.0","storage":"3.6.0"}"#),
+        "{response}"
     );
     member.kv().await.put(put("k", "v")).await.expect("a put");
     member.stop().await;
@@ -41,23 +43,23 @@ async fn both_versions_of_http_share_the_port() {
 #[tokio::test]
 async fn grpc_without_its_content_type_is_not_found() {
     let member = Member::start().await;
-    let answer = member
+    let response = member
         .http("POST /etcdserverpb.KV/Range HTTP/1.1\r\ncontent-type: application/json")
         .await;
-    assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
-    let answer = member
+    assert!(response.starts_with("HTTP/1.1 404 "), "{response}");
+    let response = member
         .http("POST /etcdserverpb.KV/Range HTTP/1.1\r\ncontent-type: application/grpc")
         .await;
     assert!(
-        answer.starts_with("HTTP/1.1 404 "),
-        "gRPC needs HTTP/2: {answer}"
+        response.starts_with("HTTP/1.1 404 "),
+        "gRPC needs HTTP/2: {response}"
     );
     member.stop().await;
 }
 
 #[tokio::test]
 async fn who_does_not_say_what_it_wants_is_closed_at_the_deadline() {
-    let member = Member::start_with(hasty()).await;
+    let member = Member::start_with(short_timeouts()).await;
     for beginning in [
         "",
         "P",
@@ -70,10 +72,10 @@ async fn who_does_not_say_what_it_wants_is_closed_at_the_deadline() {
             .write_all(beginning.as_bytes())
             .await
             .expect("a beginning");
-        let answer = read_to_end(stream).await;
+        let response = read_to_end(stream).await;
         assert!(
-            !answer.contains("200 OK"),
-            "{beginning:?} was answered: {answer}"
+            !response.contains("200 OK"),
+            "{beginning:?} was answered: {response}"
         );
         assert!(
             begun.elapsed() >= DEADLINE,
@@ -87,28 +89,38 @@ async fn who_does_not_say_what_it_wants_is_closed_at_the_deadline() {
 const SETTINGS: &[u8] = b"\0\0\0\x04\0\0\0\0\0";
 const PING: &[u8] = b"\0\0\x08\x06\0\0\0\0\0resting!";
 const PONG: &[u8] = b"\0\0\x08\x06\x01\0\0\0\0resting!";
-/// Type, flags and stream of the answer.
+/// Type, flags and stream of the response.
 const PONG_FRAME: (u8, u8, u8) = (6, 1, 0);
 
 #[tokio::test]
 async fn an_open_http2_connection_may_rest() {
-    let member = Member::start_with(hasty()).await;
-    let mut stream = member.connect().await;
-    stream
-        .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
-        .await
-        .expect("a preface");
-    stream.write_all(SETTINGS).await.expect("settings");
+    let member = Member::start_with(short_timeouts()).await;
+    let mut stream = with_frozen_clock(async {
+        let mut stream = member.connect().await;
+        stream
+            .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+            .await
+            .expect("a preface");
+        stream.write_all(SETTINGS).await.expect("settings");
+        ping(&mut stream).await;
+        stream
+    })
+    .await;
     tokio::time::sleep(DEADLINE * 4).await;
+    ping(&mut stream).await;
+    member.stop().await;
+}
+
+/// Sends a ping, and waits for its response.
+async fn ping(stream: &mut TcpStream) {
     stream.write_all(PING).await.expect("a ping");
     let mut received = Vec::new();
     while !received.ends_with(PONG) {
-        let read = tokio::time::timeout(PATIENCE, stream.read_buf(&mut received))
+        let read = tokio::time::timeout(TIMEOUT, stream.read_buf(&mut received))
             .await
             .expect("bytes in time");
         assert!(read.expect("no error") > 0, "the connection was closed");
     }
-    member.stop().await;
 }
 
 /// Go clients of version 3.5.0 send this one, and those of 3.4 send whole URLs.
@@ -148,7 +160,7 @@ async fn authorities_that_http2_does_not_allow_are_served() {
             .expect("a request");
         let mut received = Vec::new();
         while !received.ends_with(b"\"storage\":\"3.6.0\"}") {
-            let read = tokio::time::timeout(PATIENCE, stream.read_buf(&mut received))
+            let read = tokio::time::timeout(TIMEOUT, stream.read_buf(&mut received))
                 .await
                 .expect("bytes in time");
             assert!(
@@ -160,7 +172,7 @@ async fn authorities_that_http2_does_not_allow_are_served() {
     member.stop().await;
 }
 
-/// curl 7.88 loses an answer whose stream is reset because its body was not read.
+/// curl 7.88 loses a response whose stream is reset because its body was not read.
 #[tokio::test]
 async fn a_small_body_is_read_before_its_request_is_refused() {
     let member = Member::start().await;
@@ -185,13 +197,13 @@ async fn a_small_body_is_read_before_its_request_is_refused() {
         .write_all(b"\0\0\x04\0\x01\0\0\0\x01body")
         .await
         .expect("the body");
-    let ends_answer =
+    let ends_response =
         |(kind, flags, stream): &(u8, u8, u8)| *kind <= 1 && flags & 1 == 1 && *stream == 1;
     receive_until(&mut stream, &mut received, |frames| {
-        frames.iter().any(ends_answer)
+        frames.iter().any(ends_response)
     })
     .await;
-    // A reset would come before the answer to this ping.
+    // A reset would come before the response to this ping.
     stream.write_all(PING).await.expect("a ping");
     let pongs =
         |frames: &[(u8, u8, u8)]| frames.iter().filter(|frame| **frame == PONG_FRAME).count();
@@ -222,7 +234,7 @@ async fn receive_until(
     is_there: impl Fn(&[(u8, u8, u8)]) -> bool,
 ) {
     while !is_there(&frames(received)) {
-        let read = tokio::time::timeout(PATIENCE, stream.read_buf(received))
+        let read = tokio::time::timeout(TIMEOUT, stream.read_buf(received))
             .await
             .expect("frames in time");
         assert!(read.expect("no error") > 0, "the connection was closed");
@@ -238,22 +250,26 @@ async fn is_served(stream: &mut TcpStream) -> bool {
     {
         return false;
     }
-    let mut answer = [0; 1024];
-    let read = tokio::time::timeout(PATIENCE, stream.read(&mut answer))
+    let mut response = [0; 1024];
+    let read = tokio::time::timeout(TIMEOUT, stream.read(&mut response))
         .await
-        .expect("an answer or an end");
-    read.is_ok_and(|count| answer[..count].starts_with(b"HTTP/1.1 200 OK"))
+        .expect("a response or an end");
+    read.is_ok_and(|count| response[..count].starts_with(b"HTTP/1.1 200 OK"))
 }
 
 /// Clients and load balancers keep connections in pools, and lose a request that they send while
 /// the member closes one.
 #[tokio::test]
 async fn an_http1_connection_may_rest_between_requests_but_not_within_a_head() {
-    let member = Member::start_with(hasty()).await;
-    let mut stream = member.connect().await;
-    assert!(is_served(&mut stream).await);
+    let member = Member::start_with(short_timeouts()).await;
+    let mut stream = with_frozen_clock(async {
+        let mut stream = member.connect().await;
+        assert!(is_served(&mut stream).await);
+        stream
+    })
+    .await;
     tokio::time::sleep(DEADLINE * 4).await;
-    assert!(is_served(&mut stream).await);
+    assert!(with_frozen_clock(is_served(&mut stream)).await);
     stream
         .write_all(b"GET /version HTTP/1.1\r\nhost")
         .await
@@ -279,17 +295,17 @@ async fn a_connection_above_the_cap_takes_the_place_of_one_that_rests() {
         .write_all(b"GET /v1/watch?key=k HTTP/1.1\r\nhost: member\r\n\r\n")
         .await
         .expect("a request");
-    let mut answer = [0; 15];
-    second.read_exact(&mut answer).await.expect("a stream");
-    assert_eq!(&answer, b"HTTP/1.1 200 OK");
+    let mut response = [0; 15];
+    second.read_exact(&mut response).await.expect("a stream");
+    assert_eq!(&response, b"HTTP/1.1 200 OK");
     assert!(
         !is_served(&mut member.connect().await).await,
         "the second is in use"
     );
     drop(second);
-    let begun = Instant::now();
+    let poller = Poller::start();
     while !is_served(&mut member.connect().await).await {
-        assert!(begun.elapsed() < PATIENCE, "no place became free");
+        poller.wait("no place became free").await;
     }
     member.stop().await;
 }
@@ -349,7 +365,8 @@ async fn an_endless_list_of_headers_is_refused_and_the_connection_lives() {
 
 #[tokio::test]
 async fn stopping_ends_streams_and_idle_connections_at_once() {
-    let drain_deadline = Duration::from_secs(20);
+    // If the server waited for its clients, `stop` would time out long before this.
+    let drain_deadline = Duration::from_secs(3600);
     let member = Member::start_with(Options {
         drain_deadline,
         ..Options::default()
@@ -385,8 +402,7 @@ async fn stopping_ends_streams_and_idle_connections_at_once() {
             .created
     );
 
-    let begun = Instant::now();
-    member.begin_to_stop();
+    member.begin_shutdown();
     assert_refused(
         responses.message().await,
         Code::Unavailable,
@@ -395,8 +411,7 @@ async fn stopping_ends_streams_and_idle_connections_at_once() {
     assert_eq!(read_to_end(silent).await, "");
     assert_eq!(read_to_end(idle).await, "");
     let address = member.address;
-    let ended = member.stop().await;
-    assert!(ended - begun < drain_deadline, "the stop took too long");
+    member.stop().await;
     assert!(
         TcpStream::connect(address).await.is_err(),
         "the port is still open"

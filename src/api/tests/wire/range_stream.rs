@@ -1,12 +1,13 @@
-//! A range as a stream: its merged messages are the answer of Range, at one revision.
+//! A range as a stream: its merged messages are the response of Range, at one revision.
 
 use prost::Message;
 use proto::etcdserverpb::{
     CompactionRequest, PutRequest, RangeRequest, RangeResponse, RangeStreamResponse,
 };
+use testkit_member::Member;
 use tonic::{Code, Status};
 
-use crate::support::{Member, assert_refused, put};
+use crate::support::{assert_refused, put};
 
 /// Large enough that a part has two.
 const VALUE_BYTES: usize = 900 * 1024;
@@ -55,7 +56,7 @@ async fn messages(
 fn merge(messages: &[RangeStreamResponse]) -> RangeResponse {
     let bytes: Vec<u8> = messages.iter().flat_map(Message::encode_to_vec).collect();
     let merged = RangeStreamResponse::decode(&bytes[..]).expect("a message");
-    merged.range_response.expect("an answer")
+    merged.range_response.expect("a response")
 }
 
 #[tokio::test]

@@ -16,13 +16,14 @@ use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::{
     WatchCreateRequest, WatchRequest, WatchResponse, watch_request::RequestUnion,
 };
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use testkit::{Ca, TIMEOUT, Validity, with_frozen_clock};
+use testkit_member::Member;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::support::{Member, PATIENCE, put};
+use crate::support::put;
 
 /// An acceptor for the certificate in `folder`. Creates the certificate if there is none.
 fn acceptor(folder: &Path) -> Acceptor {
@@ -72,23 +73,23 @@ async fn channel(address: SocketAddr) -> Channel {
         .expect("a channel")
 }
 
-/// The answer to an HTTP/1 request.
+/// The response to an HTTP/1 request.
 async fn get(stream: &mut (impl AsyncReadExt + AsyncWriteExt + Unpin), path: &str) -> String {
     let request = format!("GET {path} HTTP/1.1\r\nhost: member\r\nconnection: close\r\n\r\n");
     stream
         .write_all(request.as_bytes())
         .await
         .expect("a request");
-    let mut answer = String::new();
-    let read = tokio::time::timeout(PATIENCE, stream.read_to_string(&mut answer))
+    let mut response = String::new();
+    let read = tokio::time::timeout(TIMEOUT, stream.read_to_string(&mut response))
         .await
         .expect("an end");
-    read.expect("an answer");
-    answer
+    read.expect("a response");
+    response
 }
 
 async fn next(stream: &mut Streaming<WatchResponse>) -> WatchResponse {
-    let next = tokio::time::timeout(PATIENCE, stream.message())
+    let next = tokio::time::timeout(TIMEOUT, stream.message())
         .await
         .expect("a response in time");
     next.expect("no error").expect("not the end")
@@ -108,8 +109,8 @@ async fn both_versions_of_http_are_spoken_under_tls_and_no_name_is_asked_for() {
         .await;
     let mut plain = connect(address, &["http/1.1"]).await;
     assert_eq!(plain.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
-    let answer = get(&mut plain, "/version").await;
-    assert!(answer.starts_with("HTTP/1.1 200 OK"), "{answer}");
+    let response = get(&mut plain, "/version").await;
+    assert!(response.starts_with("HTTP/1.1 200 OK"), "{response}");
     let secured = connect(address, &["h2", "http/1.1"]).await;
     assert_eq!(secured.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
     let mut kv = KvClient::new(channel(address).await);
@@ -118,7 +119,7 @@ async fn both_versions_of_http_are_spoken_under_tls_and_no_name_is_asked_for() {
 }
 
 #[tokio::test]
-async fn large_answers_come_whole_through_tls() {
+async fn large_responses_come_whole_through_tls() {
     let member = Member::start().await;
     let folder = tempfile::tempdir().expect("a folder");
     let address = member
@@ -140,7 +141,7 @@ async fn large_answers_come_whole_through_tls() {
         range_end: "l".into(),
         ..Default::default()
     };
-    let range = tokio::time::timeout(PATIENCE, kv.range(all))
+    let range = tokio::time::timeout(TIMEOUT, kv.range(all))
         .await
         .expect("in time")
         .expect("a range")
@@ -193,7 +194,7 @@ async fn certificates_change_under_an_open_watch() {
         attempts += 1;
         // Both limits, because a busy machine can take long for one attempt.
         assert!(
-            begun.elapsed() < PATIENCE || attempts < 100,
+            begun.elapsed() < TIMEOUT || attempts < 100,
             "the new certificate is not shown"
         );
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -204,20 +205,20 @@ async fn certificates_change_under_an_open_watch() {
 }
 
 #[tokio::test]
-async fn who_forgets_tls_is_told() {
+async fn who_forgets_tls_is_detected() {
     let member = Member::start().await;
     let folder = tempfile::tempdir().expect("a folder");
     let address = member
         .serve_at(Some(acceptor(folder.path())), ServedApis::Everything)
         .await;
-    let answer = get(
+    let response = get(
         &mut TcpStream::connect(address).await.expect("a connection"),
         "/v1/locks",
     )
     .await;
     assert!(
-        answer.starts_with("HTTP/1.0 400 ") && answer.contains("to an HTTPS server"),
-        "{answer}"
+        response.starts_with("HTTP/1.0 400 ") && response.contains("to an HTTPS server"),
+        "{response}"
     );
     member.stop().await;
 }
@@ -242,24 +243,25 @@ async fn who_does_not_speak_tls_or_does_not_go_on_is_closed() {
         let begun = Instant::now();
         let mut stream = TcpStream::connect(address).await.expect("a connection");
         stream.write_all(beginning).await.expect("a beginning");
-        let mut answer = Vec::new();
-        let end = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer))
+        let mut response = Vec::new();
+        let end = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut response))
             .await
             .expect("the end comes");
         // Plain HTTP gets an explanation, as the test above shows.
         assert_eq!(
-            answer.starts_with(b"HTTP/1.0 400 "),
+            response.starts_with(b"HTTP/1.0 400 "),
             !waits,
-            "{end:?} {answer:?}"
+            "{end:?} {response:?}"
         );
-        assert!(!answer.starts_with(b"HTTP/1.1"), "nothing is served");
+        assert!(!response.starts_with(b"HTTP/1.1"), "nothing is served");
         assert!(
             !waits || begun.elapsed() >= head_deadline,
             "{beginning:?} was not waited for"
         );
     }
-    let mut kv = KvClient::new(channel(address).await);
-    kv.put(put("k", "v")).await.expect("others are served");
+    let other = async { get(&mut connect(address, &["http/1.1"]).await, "/version").await };
+    let served = with_frozen_clock(other).await;
+    assert!(served.starts_with("HTTP/1.1 200 OK"), "{served}");
     member.stop().await;
 }
 
@@ -292,7 +294,7 @@ async fn ports_that_serve_parts_serve_no_more() {
             .is_ok();
         found.push((apis, statuses, has_grpc));
     }
-    let has = |place: usize, path: usize| found[place].1[path] != "404";
+    let has = |index: usize, path: usize| found[index].1[path] != "404";
     assert!(!has(0, 0) && !has(0, 1) && found[0].2, "{found:?}");
     assert!(has(1, 0) && has(1, 1) && !found[1].2, "{found:?}");
     assert!(has(2, 0) && has(2, 1) && !found[2].2, "{found:?}");
@@ -305,26 +307,6 @@ async fn ports_that_serve_parts_serve_no_more() {
             .contains("--listen-client-http-urls")
     );
     member.stop().await;
-}
-
-/// Files of a client with a certificate for `name`, and of the authority that issued it.
-fn certified(folder: &Path, name: &str) -> [PathBuf; 3] {
-    let mut authority = CertificateParams::new(Vec::new()).expect("no names");
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let key = KeyPair::generate().expect("a key");
-    let root = authority.self_signed(&key).expect("an authority");
-    let issuer = Issuer::new(authority, key);
-    let mut params = CertificateParams::new(Vec::new()).expect("no names");
-    params.distinguished_name.push(DnType::CommonName, name);
-    let key = KeyPair::generate().expect("a key");
-    let certificate = params.signed_by(&key, &issuer).expect("a certificate");
-    let texts = [root.pem(), certificate.pem(), key.serialize_pem()];
-    let files = ["ca.pem", "client.pem", "client.key"].map(|file| folder.join(file));
-    files
-        .iter()
-        .zip(texts)
-        .for_each(|(file, text)| fs::write(file, text).expect("written"));
-    files
 }
 
 async fn connect_as(
@@ -351,7 +333,9 @@ async fn connect_as(
 async fn the_name_in_a_certificate_is_who_asks_but_not_over_the_gateway() {
     let member = Member::start().await;
     let folder = tempfile::tempdir().expect("a folder");
-    let [trusted_ca, cert, key] = certified(folder.path(), "root");
+    let ca = Ca::generate();
+    ca.sign("root", 1, Validity::Now);
+    let [trusted_ca, cert, key] = ["ca.pem", "root.pem", "root.key"].map(|file| ca.path(file));
     let made = self_signed(folder.path(), &["localhost".to_owned()], 1).expect("a certificate");
     let callers = Callers::Certified {
         trusted_ca,
@@ -382,16 +366,16 @@ async fn the_name_in_a_certificate_is_who_asks_but_not_over_the_gateway() {
             .write_all(format!("{head}{{\"key\":\"YQ==\"}}").as_bytes())
             .await
             .expect("a request");
-        let mut answer = Vec::new();
-        let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer))
+        let mut response = Vec::new();
+        let _ = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut response))
             .await
             .expect("an end");
-        String::from_utf8(answer).expect("text")
+        String::from_utf8(response).expect("text")
     };
-    let answer = range().await;
+    let response = range().await;
     assert!(
-        answer.starts_with("HTTP/1.1 200 "),
-        "while authentication is off: {answer}"
+        response.starts_with("HTTP/1.1 200 "),
+        "while authentication is off: {response}"
     );
 
     let mut auth = AuthClient::new(member.channel().await);
@@ -424,7 +408,7 @@ async fn the_name_in_a_certificate_is_who_asks_but_not_over_the_gateway() {
         .put(put("a", "1"))
         .await
         .expect("root may");
-    let answer = range().await;
-    assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
+    let response = range().await;
+    assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
     member.stop().await;
 }

@@ -9,12 +9,13 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 };
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
+use testkit_member::Member;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Code, Request, Response, Status};
 
-use crate::support::{Member, assert_refused, put};
+use crate::support::{assert_refused, put};
 
 /// Forwards the received spans.
 struct Collector(mpsc::Sender<ExportTraceServiceRequest>);
@@ -50,9 +51,9 @@ fn attribute(attributes: &[KeyValue], key: &str) -> String {
 async fn requests_become_part_of_the_traces_of_their_clients() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
-    let (told, mut heard) = mpsc::channel(16);
+    let (sender, mut receiver) = mpsc::channel(16);
     let collector =
-        tonic::transport::Server::builder().add_service(TraceServiceServer::new(Collector(told)));
+        tonic::transport::Server::builder().add_service(TraceServiceServer::new(Collector(sender)));
     let collector = tokio::spawn(collector.serve_with_incoming(TcpListenerStream::new(listener)));
     let traces = Traces::start(&TraceOptions {
         address,
@@ -89,19 +90,19 @@ async fn requests_become_part_of_the_traces_of_their_clients() {
         .put(put("of-no-trace", "1"))
         .await
         .expect("a put");
-    let answer = member
+    let response = member
         .http(&format!(
             "GET /v1/kv/a HTTP/1.1\r\ntraceparent: {}",
             parent("01")
         ))
         .await;
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     tokio::task::spawn_blocking(move || traces.close())
         .await
         .expect("it ends");
 
     let mut spans = Vec::new();
-    while let Ok(batch) = heard.try_recv() {
+    while let Ok(batch) = receiver.try_recv() {
         for of_resource in batch.resource_spans {
             let resource = of_resource.resource.expect("a resource").attributes;
             assert_eq!(
@@ -124,7 +125,7 @@ async fn requests_become_part_of_the_traces_of_their_clients() {
         attribute(&span.attributes, "rpc.grpc.status_code")
             + &attribute(&span.attributes, "http.response.status_code")
     };
-    let told: Vec<(String, String)> = spans
+    let sender: Vec<(String, String)> = spans
         .iter()
         .map(|span| (span.name.clone(), status(span)))
         .collect();
@@ -134,7 +135,7 @@ async fn requests_become_part_of_the_traces_of_their_clients() {
         ("GET", "200"),
     ];
     assert_eq!(
-        told,
+        sender,
         expected.map(|(name, status)| (name.to_owned(), status.to_owned()))
     );
     for span in &spans {

@@ -8,12 +8,14 @@ use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, WatchCancelRequest,
     WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse, request_op,
 };
+use testkit::TIMEOUT;
+use testkit_member::Member;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use crate::support::{Member, PATIENCE, put};
+use crate::support::put;
 
 /// A stream that a test controls.
 pub(crate) struct Stream {
@@ -36,7 +38,7 @@ impl Stream {
         }
     }
 
-    pub(crate) async fn ask(&self, union: RequestUnion) {
+    pub(crate) async fn send_request(&self, union: RequestUnion) {
         self.requests
             .send(WatchRequest {
                 request_union: Some(union),
@@ -47,12 +49,12 @@ impl Stream {
 
     /// Creates a watcher and returns the response.
     pub(crate) async fn create(&mut self, create: WatchCreateRequest) -> WatchResponse {
-        self.ask(RequestUnion::CreateRequest(create)).await;
+        self.send_request(RequestUnion::CreateRequest(create)).await;
         self.next().await
     }
 
     pub(crate) async fn next(&mut self) -> WatchResponse {
-        let message = timeout(PATIENCE, self.responses.message())
+        let message = timeout(TIMEOUT, self.responses.message())
             .await
             .expect("a response in time");
         message.expect("no error").expect("not the end")
@@ -272,12 +274,12 @@ async fn a_cancelled_watcher_is_silent_and_an_unknown_one_is_passed_over() {
     stream.create(watch("k")).await;
     stream.create(watch("k")).await;
     stream
-        .ask(RequestUnion::CancelRequest(WatchCancelRequest {
+        .send_request(RequestUnion::CancelRequest(WatchCancelRequest {
             watch_id: 77,
         }))
         .await;
     stream
-        .ask(RequestUnion::CancelRequest(WatchCancelRequest {
+        .send_request(RequestUnion::CancelRequest(WatchCancelRequest {
             watch_id: 0,
         }))
         .await;
@@ -297,7 +299,7 @@ async fn a_cancelled_watcher_is_silent_and_an_unknown_one_is_passed_over() {
 }
 
 #[tokio::test]
-async fn progress_is_told_under_no_watchers_id() {
+async fn progress_is_reported_under_no_watchers_id() {
     let member = Member::start().await;
     let mut stream = Stream::open(&member).await;
     stream.create(watch("k")).await;
@@ -307,10 +309,10 @@ async fn progress_is_told_under_no_watchers_id() {
         .put(put("other", "1"))
         .await
         .expect("a put");
-    // There is no answer while a watcher is behind, so this repeats the request.
+    // There is no response while a watcher is behind, so this repeats the request.
     let progress = loop {
         stream
-            .ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
+            .send_request(RequestUnion::ProgressRequest(WatchProgressRequest {}))
             .await;
         let response = stream.next().await;
         if revision(&response) == 2 {
@@ -420,7 +422,7 @@ async fn large_responses_are_cut_for_who_asked() {
 /// Many clients send their requests as a finite stream, which ends their side with the first of
 /// them.
 #[tokio::test]
-async fn watchers_stay_when_the_client_has_said_all() {
+async fn watchers_stay_when_the_client_has_sent_all() {
     let member = Member::start().await;
     let only = WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(watch("k"))),
@@ -490,10 +492,10 @@ async fn compacted_watchers_count_in_the_memory_until_they_are_cancelled() {
     // stream.
     'filling: loop {
         stream
-            .ask(RequestUnion::CreateRequest(too_early.clone()))
+            .send_request(RequestUnion::CreateRequest(too_early.clone()))
             .await;
         for _ in ["created", "compacted"] {
-            match timeout(PATIENCE, stream.responses.message())
+            match timeout(TIMEOUT, stream.responses.message())
                 .await
                 .expect("a response in time")
             {

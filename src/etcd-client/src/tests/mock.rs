@@ -16,32 +16,32 @@ use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
 /// Method and token of a received request.
-pub(super) type Asked = (&'static str, Option<String>);
+pub(super) type ReceivedRequest = (&'static str, Option<String>);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Mock {
-    answers: Arc<Mutex<VecDeque<Status>>>,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    responses: Arc<Mutex<VecDeque<Status>>>,
+    received: Arc<Mutex<Vec<ReceivedRequest>>>,
 }
 
 impl Mock {
     /// Makes a server that answers these errors first, and then successes.
-    pub(super) fn failing(answers: impl IntoIterator<Item = Status>) -> Self {
+    pub(super) fn failing(responses: impl IntoIterator<Item = Status>) -> Self {
         Self {
-            answers: Arc::new(Mutex::new(answers.into_iter().collect())),
-            asked: Arc::default(),
+            responses: Arc::new(Mutex::new(responses.into_iter().collect())),
+            received: Arc::default(),
         }
     }
 
-    pub(super) fn asked(&self) -> Vec<Asked> {
-        self.asked.lock().clone()
+    pub(super) fn received(&self) -> Vec<ReceivedRequest> {
+        self.received.lock().clone()
     }
 
     pub(super) fn count(&self, method: &str) -> usize {
-        self.asked
+        self.received
             .lock()
             .iter()
-            .filter(|(asked, _)| *asked == method)
+            .filter(|(received, _)| *received == method)
             .count()
     }
 
@@ -62,7 +62,7 @@ impl Mock {
             .add_service(AuthServer::new(self.clone()))
     }
 
-    fn answer<Q, A: Default>(
+    fn respond<Q, A: Default>(
         &self,
         method: &'static str,
         request: &Request<Q>,
@@ -72,8 +72,8 @@ impl Mock {
             .get("token")
             .and_then(|token| token.to_str().ok())
             .map(str::to_owned);
-        self.asked.lock().push((method, token));
-        match self.answers.lock().pop_front() {
+        self.received.lock().push((method, token));
+        match self.responses.lock().pop_front() {
             Some(status) => Err(status),
             None => Ok(Response::new(A::default())),
         }
@@ -89,7 +89,7 @@ impl Kv for Mock {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
-        self.answer("range", &request)
+        self.respond("range", &request)
     }
 
     async fn range_stream(
@@ -100,25 +100,25 @@ impl Kv for Mock {
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        self.answer("put", &request)
+        self.respond("put", &request)
     }
 
     async fn delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        self.answer("delete", &request)
+        self.respond("delete", &request)
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        self.answer("txn", &request)
+        self.respond("txn", &request)
     }
 
     async fn compact(
         &self,
         request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
-        self.answer("compact", &request)
+        self.respond("compact", &request)
     }
 }
 
@@ -133,7 +133,7 @@ macro_rules! auth {
                 request: Request<AuthenticateRequest>,
             ) -> Result<Response<AuthenticateResponse>, Status> {
                 let is_right = request.get_ref().password == "right";
-                self.asked.lock().push(("authenticate", None));
+                self.received.lock().push(("authenticate", None));
                 if !is_right {
                     let text = "etcdserver: authentication failed, invalid user ID or password";
                     return Err(Status::invalid_argument(text));
@@ -143,7 +143,7 @@ macro_rules! auth {
             }
 
             $(async fn $method(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
-                self.answer(stringify!($method), &request)
+                self.respond(stringify!($method), &request)
             })+
         }
     };

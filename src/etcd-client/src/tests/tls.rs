@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
-use tempfile::TempDir;
+use testkit::{Ca, with_frozen_clock};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -60,25 +59,15 @@ impl AsyncWrite for Accepted {
     }
 }
 
-/// Starts a server with a certificate for `localhost`. Returns the folder and the file of the CA
+/// Starts a server with a certificate for `localhost`. Returns the CA, the file of its
 /// certificate, and the port.
-async fn server(mock: &Mock) -> (TempDir, PathBuf, u16) {
-    let authority_key = KeyPair::generate().unwrap();
-    let mut params = CertificateParams::new(Vec::new()).unwrap();
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority = params.self_signed(&authority_key).unwrap();
-    let key = KeyPair::generate().unwrap();
-    let issuer = Issuer::from_params(&params, &authority_key);
-    let cert = CertificateParams::new(["localhost".to_owned()])
-        .unwrap()
-        .signed_by(&key, &issuer)
-        .unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let ca = folder.path().join("ca.pem");
-    std::fs::write(&ca, authority.pem()).unwrap();
-
-    let chain = vec![CertificateDer::from_pem_slice(cert.pem().as_bytes()).unwrap()];
-    let private = PrivateKeyDer::from_pem_slice(key.serialize_pem().as_bytes()).unwrap();
+async fn server(mock: &Mock) -> (Ca, PathBuf, u16) {
+    let ca = Ca::generate();
+    ca.sign_for_host("server", "localhost");
+    let ca_file = ca.path("ca.pem");
+    let chain = vec![CertificateDer::from_pem_file(ca.path("server.pem")).unwrap()];
+    let private = PrivateKeyDer::from_pem_file(ca.path("server.key")).unwrap();
+    #[expect(deprecated, reason = "only for its lack of post-quantum key exchange")]
     let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
@@ -104,10 +93,10 @@ async fn server(mock: &Mock) -> (TempDir, PathBuf, u16) {
         mock.server()
             .serve_with_incoming(ReceiverStream::new(connections)),
     );
-    (folder, ca, port)
+    (ca, ca_file, port)
 }
 
-async fn ask(endpoint: String, tls: Option<Tls>) -> Result<(), Error> {
+async fn send_request(endpoint: String, tls: Option<Tls>) -> Result<(), Error> {
     let request_timeout = Duration::from_secs(5);
     Client::new(Config {
         tls,
@@ -121,52 +110,55 @@ async fn ask(endpoint: String, tls: Option<Tls>) -> Result<(), Error> {
 }
 
 #[tokio::test]
-async fn a_member_is_trusted_for_its_authority_and_its_name() {
+async fn a_member_is_trusted_for_its_ca_and_its_name() {
     let mock = Mock::default();
-    let (_folder, ca, port) = server(&mock).await;
+    let (_ca, ca, port) = server(&mock).await;
     let trusting = || Tls {
         trusted_ca: Some(ca.clone()),
         ..Tls::default()
     };
-    ask(format!("https://localhost:{port}"), Some(trusting()))
-        .await
-        .unwrap();
-    ask(format!("localhost:{port}"), Some(trusting()))
+    with_frozen_clock(send_request(
+        format!("https://localhost:{port}"),
+        Some(trusting()),
+    ))
+    .await
+    .unwrap();
+    with_frozen_clock(send_request(format!("localhost:{port}"), Some(trusting())))
         .await
         .unwrap();
     let named = Tls {
         server_name: Some("localhost".to_owned()),
         ..trusting()
     };
-    ask(format!("https://127.0.0.1:{port}"), Some(named))
-        .await
-        .unwrap();
-    ask(
+    with_frozen_clock(send_request(
+        format!("https://127.0.0.1:{port}"),
+        Some(named),
+    ))
+    .await
+    .unwrap();
+    with_frozen_clock(send_request(
         format!("https://127.0.0.1:{port}"),
         Some(Tls {
             skip_verify: true,
             ..Tls::default()
         }),
-    )
+    ))
     .await
     .unwrap();
     assert_eq!(mock.count("put"), 4);
 
-    let other_name = ask(format!("https://127.0.0.1:{port}"), Some(trusting()))
+    let other_name = send_request(format!("https://127.0.0.1:{port}"), Some(trusting()))
         .await
         .unwrap_err();
     assert!(
         other_name.to_string().contains("certificate"),
         "{other_name}"
     );
-    let no_authority = ask(format!("https://localhost:{port}"), None)
+    let no_ca = send_request(format!("https://localhost:{port}"), None)
         .await
         .unwrap_err();
-    assert!(
-        no_authority.to_string().contains("certificate"),
-        "{no_authority}"
-    );
-    let unprotected = ask(format!("http://localhost:{port}"), Some(trusting()))
+    assert!(no_ca.to_string().contains("certificate"), "{no_ca}");
+    let unprotected = send_request(format!("http://localhost:{port}"), Some(trusting()))
         .await
         .unwrap_err();
     assert!(
@@ -185,7 +177,7 @@ async fn files_that_cannot_be_used_are_named() {
         trusted_ca: Some(empty),
         ..Tls::default()
     };
-    let error = ask("https://localhost:1".to_owned(), Some(tls))
+    let error = send_request("https://localhost:1".to_owned(), Some(tls))
         .await
         .unwrap_err();
     assert!(

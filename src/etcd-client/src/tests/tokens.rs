@@ -31,7 +31,7 @@ async fn requests_carry_the_token_that_was_got_once() {
     client.range(get("k")).await.unwrap();
     let token = Some("token-1".to_owned());
     assert_eq!(
-        mock.asked(),
+        mock.received(),
         [
             ("authenticate", None),
             ("put", token.clone()),
@@ -58,7 +58,7 @@ async fn a_source_gives_another_token_in_place_of_a_refused_one() {
     client.put(put("k", "v")).await.unwrap();
     client.put(put("k", "v")).await.unwrap();
     assert_eq!(
-        mock.asked(),
+        mock.received(),
         ["token-0", "token-1", "token-1"].map(|token| ("put", Some(token.to_owned())))
     );
 }
@@ -74,7 +74,7 @@ async fn a_token_is_got_anew_on_each_of_the_three_texts_even_for_a_write() {
         let client = client(&mock, "right").await;
         client.put(put("k", "v")).await.unwrap();
         let tokens: Vec<_> = mock
-            .asked()
+            .received()
             .into_iter()
             .filter(|(method, _)| *method == "put")
             .collect();
@@ -89,7 +89,7 @@ async fn a_token_is_got_anew_on_each_of_the_three_texts_even_for_a_write() {
 }
 
 #[tokio::test]
-async fn a_server_that_takes_no_token_is_believed_after_some() {
+async fn a_server_that_takes_no_token_is_accepted_after_some() {
     let stale = || Status::unauthenticated("etcdserver: invalid auth token");
     let mock = Mock::failing(std::iter::repeat_with(stale).take(20));
     let error = client(&mock, "right")
@@ -102,7 +102,7 @@ async fn a_server_that_takes_no_token_is_believed_after_some() {
 }
 
 #[tokio::test]
-async fn a_wrong_password_is_said_before_anything_is_sent() {
+async fn a_wrong_password_is_reported_before_anything_is_sent() {
     let mock = Mock::default();
     let error = client(&mock, "wrong")
         .await

@@ -6,9 +6,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    Access, Alarm, AlarmCause, AlarmChange, AlarmKind, AuthCommand, ClusterId, ClusterNote,
-    KeyRange, LeaseId, Level, LogId, LogIndex, MemberId, Permission, Quota, Revision, RightSet,
-    SetQuota, Succession, Term, TokenDigest,
+    Access, Alarm, AlarmCause, AlarmChange, AlarmKind, AuthCommand, ClusterId, ClusterRecord,
+    ClusterVersion, KeyRange, LeaseId, LogId, LogIndex, MemberId, Permission, Quota, Revision,
+    RightSet, SetQuota, Succession, Term, TokenDigest,
 };
 
 fn bytes() -> impl Strategy<Value = Bytes> {
@@ -197,9 +197,9 @@ fn grant() -> impl Strategy<Value = Arc<Grant>> {
         .prop_map(Arc::new)
 }
 
-fn cluster_note() -> impl Strategy<Value = ClusterNote> {
+fn cluster_record() -> impl Strategy<Value = ClusterRecord> {
     let removal = (".{0,8}", proptest::option::of(any::<u64>())).prop_map(|(name, member)| {
-        ClusterNote::Removal {
+        ClusterRecord::Removal {
             name,
             member: member.map(MemberId::new),
         }
@@ -210,7 +210,7 @@ fn cluster_note() -> impl Strategy<Value = ClusterNote> {
                 term: Term::new(term),
                 index: LogIndex::new(index),
             };
-            ClusterNote::Succession(Succession {
+            ClusterRecord::Succession(Succession {
                 cluster: ClusterId::new(cluster),
                 last,
                 time_ms,
@@ -260,11 +260,13 @@ fn proposal() -> impl Strategy<Value = Proposal> {
         bytes().prop_map(Command::Recipe),
         alarm_change().prop_map(Command::Alarm),
         proptest::option::of(bytes()).prop_map(|target| Command::Downgrade { target }),
-        cluster_note().prop_map(Command::Cluster),
+        cluster_record().prop_map(Command::Cluster),
         auth().prop_map(Command::Auth),
         (bytes(), proptest::option::of(quota()))
             .prop_map(|(namespace, quota)| Command::SetQuota(SetQuota { namespace, quota })),
-        any::<u32>().prop_map(|level| Command::RaiseLevel(Level::new(level))),
+        any::<u32>().prop_map(
+            |cluster_version| Command::RaiseClusterVersion(ClusterVersion::new(cluster_version))
+        ),
     ];
     let command =
         (proptest::option::of(bytes()), command).prop_map(|(guards, command)| match guards {
@@ -315,10 +317,10 @@ proptest! {
     #[test]
     fn noise_never_panics(noise in vec(any::<u8>(), 0..200), proposal in proposal(), at in any::<prop::sample::Index>(), byte: u8) {
         let _ = Proposal::decode(noise.into());
-        let mut bent = proposal.encode().to_vec();
-        let at = at.index(bent.len());
-        bent[at] = byte;
-        let _ = Proposal::decode(bent.into());
+        let mut tampered = proposal.encode().to_vec();
+        let at = at.index(tampered.len());
+        tampered[at] = byte;
+        let _ = Proposal::decode(tampered.into());
     }
 }
 
@@ -424,7 +426,7 @@ fn a_release_is_recognised_without_decoding() {
             id: LeaseId::new(6),
             remaining: 0,
         };
-        assert!(Proposal::is_vital(&of(
+        assert!(Proposal::is_critical(&of(
             user,
             Command::LeaseCheckpoint(vec![checkpoint])
         )));
@@ -433,10 +435,10 @@ fn a_release_is_recognised_without_decoding() {
             token: TokenDigest([7; 32]),
             auth_revision: 1,
         };
-        assert!(Proposal::is_vital(&of(user, Command::Auth(login))));
+        assert!(Proposal::is_critical(&of(user, Command::Auth(login))));
         assert!(
-            !Proposal::is_vital(&revoke)
-                && !Proposal::is_vital(&of(user, Command::Auth(AuthCommand::Enable)))
+            !Proposal::is_critical(&revoke)
+                && !Proposal::is_critical(&of(user, Command::Auth(AuthCommand::Enable)))
         );
         for cut in 0..revoke.len() {
             assert!(
@@ -476,4 +478,11 @@ fn the_end_of_a_downgrade_names_no_version() {
     encoded[length..].copy_from_slice(&1_u32.to_le_bytes());
     encoded.push(b'3');
     assert!(Proposal::decode(encoded.into()).is_err());
+}
+
+#[test]
+fn an_unknown_operand_has_only_the_number_zero() {
+    let decode = |number| Operand::decode(vec![255, number, 0, 0, 0, 0, 0, 0, 0].into());
+    assert_eq!(decode(0).ok(), Some(Operand::Unknown));
+    assert!(decode(42).is_err());
 }

@@ -28,16 +28,16 @@ fn member(secrets: &str) -> (TempDir, Server, Client) {
     let certificate = certificate(&folder, secrets);
     certificate.issue().expect("a certificate");
     let (cert, key) = certificate.pair();
-    let authorities = certificate.authorities();
+    let ca_certificates = certificate.ca_certificates();
     let callers = Callers::Certified {
-        trusted_ca: authorities.clone(),
+        trusted_ca: ca_certificates.clone(),
         crl: None,
         allowed: Vec::new(),
         names_user: true,
     };
     let client = Client {
         identity: Some((cert.clone(), key.clone())),
-        trust: Trust::Authorities(authorities),
+        trust: Trust::CaCertificates(ca_certificates),
         policy: Policy::default(),
         protocols: &["h2"],
     };

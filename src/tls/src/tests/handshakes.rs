@@ -3,10 +3,11 @@
 use std::io;
 use std::path::PathBuf;
 
+use testkit::{Ca, Validity};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::authority::{Authority, Validity};
+use super::ca::CaExt;
 use crate::{
     Acceptor, Callers, CertifiedName, Client, Connector, Policy, Server, ServerName, Trust,
     Version, self_signed,
@@ -48,20 +49,20 @@ pub(super) fn assert_refused(outcome: io::Result<Option<String>>, reason: &str) 
     assert!(outcome.is_err() && text.contains(reason), "{text}");
 }
 
-fn made() -> Authority {
-    let authority = Authority::new();
-    authority.sign("server", 1, Validity::Now);
-    authority.sign("anna", 2, Validity::Now);
-    authority
+fn made() -> Ca {
+    let ca = Ca::generate();
+    ca.sign("server", 1, Validity::Now);
+    ca.sign("anna", 2, Validity::Now);
+    ca
 }
 
 #[test]
 fn a_key_of_another_certificate_is_refused_in_words() {
-    let authority = made();
-    let key = authority.server("anna", Callers::Anyone).key;
+    let ca = made();
+    let key = ca.server("anna", Callers::Anyone).key;
     let error = Acceptor::new(Server {
         key,
-        ..authority.server("server", Callers::Anyone)
+        ..ca.server("server", Callers::Anyone)
     })
     .expect_err("no pair");
     assert!(
@@ -74,9 +75,9 @@ fn a_key_of_another_certificate_is_refused_in_words() {
 
 #[test]
 fn the_curve_p_521_is_refused_in_words() {
-    let authority = made();
+    let ca = made();
     let file = PathBuf::from("tests/p521.pem");
-    let server = authority.server("server", Callers::Anyone);
+    let server = ca.server("server", Callers::Anyone);
     let own = Acceptor::new(Server {
         cert: file.clone(),
         key: file.clone(),
@@ -103,37 +104,37 @@ fn the_curve_p_521_is_refused_in_words() {
 /// name.
 #[tokio::test]
 async fn only_the_first_five_intermediate_certificates_count() {
-    let authority = made();
-    for (place, is_found) in [(1, true), (5, true), (6, false)] {
-        authority.sign_by_intermediate("far", place, |_| {});
-        let server = authority.server("server", authority.certified());
-        let called = connect(server, authority.client(Some("far")), "localhost").await;
+    let ca = made();
+    for (index, is_found) in [(1, true), (5, true), (6, false)] {
+        ca.sign_by_intermediate("far", index, |_| {});
+        let server = ca.server("server", ca.certified());
+        let called = connect(server, ca.client(Some("far")), "localhost").await;
         let calling = connect(
-            authority.server("far", Callers::Anyone),
-            authority.client(None),
+            ca.server("far", Callers::Anyone),
+            ca.client(None),
             "localhost",
         )
         .await;
         assert_eq!(
             [called.is_ok(), calling.is_ok()],
             [is_found; 2],
-            "{place}: {called:?}, {calling:?}"
+            "{index}: {called:?}, {calling:?}"
         );
     }
 }
 
 #[tokio::test]
 async fn a_certified_caller_is_known_by_its_name() {
-    let authority = made();
+    let ca = made();
     let seen = connect(
-        authority.server("server", authority.certified()),
-        authority.client(Some("anna")),
+        ca.server("server", ca.certified()),
+        ca.client(Some("anna")),
         "localhost",
     );
     assert_eq!(seen.await.expect("both are right").as_deref(), Some("anna"));
     let seen = connect(
-        authority.server("server", Callers::Anyone),
-        authority.client(None),
+        ca.server("server", Callers::Anyone),
+        ca.client(None),
         "localhost",
     );
     assert_eq!(seen.await.expect("no certificate is needed"), None);
@@ -141,31 +142,21 @@ async fn a_certified_caller_is_known_by_its_name() {
 
 #[tokio::test]
 async fn untrusted_servers_are_refused() {
-    let authority = made();
-    authority.sign("expired", 3, Validity::Past);
-    authority.sign("early", 4, Validity::Future);
-    let client = || authority.client(None);
+    let ca = made();
+    ca.sign("expired", 3, Validity::Past);
+    ca.sign("early", 4, Validity::Future);
+    let client = || ca.client(None);
     for (name, reason) in [("expired", "Expired"), ("early", "NotValidYet")] {
         assert_refused(
-            connect(
-                authority.server(name, Callers::Anyone),
-                client(),
-                "localhost",
-            )
-            .await,
+            connect(ca.server(name, Callers::Anyone), client(), "localhost").await,
             reason,
         );
     }
-    let other = connect(
-        authority.server("server", Callers::Anyone),
-        client(),
-        "elsewhere",
-    )
-    .await;
+    let other = connect(ca.server("server", Callers::Anyone), client(), "elsewhere").await;
     assert_refused(other, "NotValidForName");
-    let stranger = made();
+    let outsider = made();
     let other = connect(
-        stranger.server("server", Callers::Anyone),
+        outsider.server("server", Callers::Anyone),
         client(),
         "localhost",
     )
@@ -175,20 +166,20 @@ async fn untrusted_servers_are_refused() {
 
 #[tokio::test]
 async fn untrusted_callers_are_refused() {
-    let authority = made();
-    let stranger = made();
-    authority.sign("expired", 3, Validity::Past);
-    authority.sign("early", 4, Validity::Future);
-    let server = || authority.server("server", authority.certified());
+    let ca = made();
+    let outsider = made();
+    ca.sign("expired", 3, Validity::Past);
+    ca.sign("early", 4, Validity::Future);
+    let server = || ca.server("server", ca.certified());
     for name in [None, Some("expired"), Some("early")] {
         assert_refused(
-            connect(server(), authority.client(name), "localhost").await,
+            connect(server(), ca.client(name), "localhost").await,
             "AlertReceived",
         );
     }
     let client = Client {
-        trust: Trust::Authorities(authority.path("ca.pem")),
-        ..stranger.client(Some("anna"))
+        trust: Trust::CaCertificates(ca.path("ca.pem")),
+        ..outsider.client(Some("anna"))
     };
     assert_refused(
         connect(server(), client, "localhost").await,
@@ -198,22 +189,22 @@ async fn untrusted_callers_are_refused() {
 
 #[tokio::test]
 async fn revoked_callers_are_refused_by_lists_of_both_forms() {
-    let authority = made();
-    authority.sign("berta", 5, Validity::Now);
-    authority.revoke(&[5]);
+    let ca = made();
+    ca.sign("berta", 5, Validity::Now);
+    ca.revoke(&[5]);
     for list in ["crl.pem", "crl.der"] {
         let callers = Callers::Certified {
-            trusted_ca: authority.path("ca.pem"),
-            crl: Some(authority.path(list)),
+            trusted_ca: ca.path("ca.pem"),
+            crl: Some(ca.path(list)),
             allowed: Vec::new(),
             names_user: true,
         };
-        let server = || authority.server("server", callers.clone());
+        let server = || ca.server("server", callers.clone());
         assert_refused(
-            connect(server(), authority.client(Some("berta")), "localhost").await,
+            connect(server(), ca.client(Some("berta")), "localhost").await,
             "CertificateRevoked",
         );
-        connect(server(), authority.client(Some("anna")), "localhost")
+        connect(server(), ca.client(Some("anna")), "localhost")
             .await
             .expect("not revoked");
     }
@@ -221,7 +212,7 @@ async fn revoked_callers_are_refused_by_lists_of_both_forms() {
 
 #[tokio::test]
 async fn certificates_of_callers_may_have_to_contain_a_name() {
-    let authority = made();
+    let ca = made();
     let host = |name: &str| CertifiedName::Host(name.to_owned());
     let common = |name: &str| CertifiedName::Common(name.to_owned());
     for (allowed, is_in) in [
@@ -233,14 +224,14 @@ async fn certificates_of_callers_may_have_to_contain_a_name() {
         (vec![common("")], false),
     ] {
         let callers = Callers::Certified {
-            trusted_ca: authority.path("ca.pem"),
+            trusted_ca: ca.path("ca.pem"),
             crl: None,
             allowed: allowed.clone(),
             names_user: true,
         };
         let outcome = connect(
-            authority.server("server", callers),
-            authority.client(Some("anna")),
+            ca.server("server", callers),
+            ca.client(Some("anna")),
             "localhost",
         )
         .await;
@@ -250,9 +241,9 @@ async fn certificates_of_callers_may_have_to_contain_a_name() {
 
 #[tokio::test]
 async fn a_certificate_names_the_user_only_if_the_server_is_set_up_for_that() {
-    let authority = made();
+    let ca = made();
     for names_user in [true, false] {
-        let trusted_ca = authority.path("ca.pem");
+        let trusted_ca = ca.path("ca.pem");
         let callers = Callers::Certified {
             trusted_ca,
             crl: None,
@@ -260,8 +251,8 @@ async fn a_certificate_names_the_user_only_if_the_server_is_set_up_for_that() {
             names_user,
         };
         let user = connect(
-            authority.server("server", callers),
-            authority.client(Some("anna")),
+            ca.server("server", callers),
+            ca.client(Some("anna")),
             "localhost",
         )
         .await;
@@ -274,7 +265,7 @@ async fn a_certificate_names_the_user_only_if_the_server_is_set_up_for_that() {
 
 #[tokio::test]
 async fn versions_must_meet() {
-    let authority = made();
+    let ca = made();
     let only = |version| Policy::new(version, version, &[]).expect("a policy");
     for (ours, theirs) in [
         (Version::Tls12, Version::Tls13),
@@ -282,11 +273,11 @@ async fn versions_must_meet() {
     ] {
         let server = |version| Server {
             policy: only(version),
-            ..authority.server("server", Callers::Anyone)
+            ..ca.server("server", Callers::Anyone)
         };
         let client = || Client {
             policy: only(theirs),
-            ..authority.client(None)
+            ..ca.client(None)
         };
         assert_refused(
             connect(server(ours), client(), "localhost").await,
@@ -308,9 +299,9 @@ fn hello_of_tls_1_1() -> Vec<u8> {
 /// In TLS 1.3, a client sends its request before it gets the refusal.
 #[tokio::test]
 async fn a_caller_without_a_certificate_gets_the_refusal_while_it_sends() {
-    let authority = made();
-    let acceptor = Acceptor::new(authority.server("server", authority.certified())).expect("files");
-    let connector = Connector::new(authority.client(None)).expect("files");
+    let ca = made();
+    let acceptor = Acceptor::new(ca.server("server", ca.certified())).expect("files");
+    let connector = Connector::new(ca.client(None)).expect("files");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     let called = async {
@@ -348,8 +339,8 @@ async fn a_caller_without_a_certificate_gets_the_refusal_while_it_sends() {
 
 #[tokio::test(start_paused = true)]
 async fn older_versions_and_plain_text_are_refused() {
-    let authority = made();
-    let acceptor = Acceptor::new(authority.server("server", Callers::Anyone)).expect("files");
+    let ca = made();
+    let acceptor = Acceptor::new(ca.server("server", Callers::Anyone)).expect("files");
     for (sent, reason) in [
         (hello_of_tls_1_1(), ""),
         (
@@ -364,9 +355,9 @@ async fn older_versions_and_plain_text_are_refused() {
             .await
             .expect_err("neither is supported");
         assert!(format!("{refused:?}").contains(reason), "{refused:?}");
-        let mut answer = Vec::new();
-        near.read_to_end(&mut answer).await.expect("an end");
-        assert_eq!(answer.first(), Some(&0x15), "an alert: {answer:?}");
+        let mut response = Vec::new();
+        near.read_to_end(&mut response).await.expect("an end");
+        assert_eq!(response.first(), Some(&0x15), "an alert: {response:?}");
     }
 }
 
@@ -395,8 +386,8 @@ async fn only_clients_that_trust_all_servers_trust_self_signed_certificates() {
     connect(server.clone(), trusting(Trust::AnyServer), "elsewhere")
         .await
         .expect("every server is trusted");
-    let authority = Authority::new();
-    let other = trusting(Trust::Authorities(authority.path("ca.pem")));
+    let ca = Ca::generate();
+    let other = trusting(Trust::CaCertificates(ca.path("ca.pem")));
     assert_refused(
         connect(server, other, "localhost").await,
         "InvalidCertificate",

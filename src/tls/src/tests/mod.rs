@@ -1,6 +1,6 @@
 //! Tests of handshakes over a pipe, with certificates made here.
 
-mod authority;
+mod ca;
 mod cluster_secret;
 mod handshakes;
 mod reloads;

@@ -3,10 +3,11 @@
 use std::fs;
 use std::time::Duration;
 
+use testkit::{Ca, Validity};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio_rustls::rustls::HandshakeKind;
 
-use super::authority::{Authority, Validity};
+use super::ca::CaExt;
 use crate::certified_name::common_name;
 use crate::reloading::Reloading;
 use crate::{Acceptor, Callers, ClientStream, Connector, ServerName, ServerStream};
@@ -36,14 +37,14 @@ fn name_of_server(stream: &ClientStream<DuplexStream>) -> Option<String> {
 /// The certificate can have expired since the last connection.
 #[tokio::test]
 async fn a_caller_presents_its_certificate_for_each_connection() {
-    let authority = Authority::new();
-    authority.sign("anna", 1, Validity::Now);
+    let ca = Ca::generate();
+    ca.sign("anna", 1, Validity::Now);
     for (callers, second) in [
         (Callers::Anyone, HandshakeKind::Resumed),
-        (authority.certified(), HandshakeKind::Full),
+        (ca.certified(), HandshakeKind::Full),
     ] {
-        let acceptor = Acceptor::new(authority.server("anna", callers)).expect("files");
-        let connector = Connector::new(authority.client(Some("anna"))).expect("files");
+        let acceptor = Acceptor::new(ca.server("anna", callers)).expect("files");
+        let connector = Connector::new(ca.client(Some("anna"))).expect("files");
         for kind in [HandshakeKind::Full, second] {
             let (mut served, mut calling) = open(&acceptor, &connector).await;
             // The caller gets its tickets with the first read.
@@ -56,16 +57,16 @@ async fn a_caller_presents_its_certificate_for_each_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn new_certificates_are_for_new_connections_and_old_ones_go_on() {
-    let authority = Authority::new();
-    authority.sign("first", 1, Validity::Now);
-    authority.sign("second", 2, Validity::Now);
-    let acceptor = Acceptor::new(authority.server("first", Callers::Anyone)).expect("files");
-    let connector = Connector::new(authority.client(None)).expect("files");
+    let ca = Ca::generate();
+    ca.sign("first", 1, Validity::Now);
+    ca.sign("second", 2, Validity::Now);
+    let acceptor = Acceptor::new(ca.server("first", Callers::Anyone)).expect("files");
+    let connector = Connector::new(ca.client(None)).expect("files");
     let (mut served, mut calling) = open(&acceptor, &connector).await;
     assert_eq!(name_of_server(&calling).as_deref(), Some("first"));
 
     for kind in ["pem", "key"] {
-        let [new, old] = ["second", "first"].map(|name| authority.path(&format!("{name}.{kind}")));
+        let [new, old] = ["second", "first"].map(|name| ca.path(&format!("{name}.{kind}")));
         fs::copy(new, old).expect("copied");
     }
     tokio::time::advance(A_WHILE).await;
@@ -80,19 +81,19 @@ async fn new_certificates_are_for_new_connections_and_old_ones_go_on() {
 
 #[tokio::test(start_paused = true)]
 async fn files_that_cannot_be_used_change_nothing_until_they_can() {
-    let authority = Authority::new();
-    authority.sign("first", 1, Validity::Now);
-    authority.sign("other", 2, Validity::Now);
-    let acceptor = Acceptor::new(authority.server("first", Callers::Anyone)).expect("files");
-    let connector = Connector::new(authority.client(None)).expect("files");
+    let ca = Ca::generate();
+    ca.sign("first", 1, Validity::Now);
+    ca.sign("other", 2, Validity::Now);
+    let acceptor = Acceptor::new(ca.server("first", Callers::Anyone)).expect("files");
+    let connector = Connector::new(ca.client(None)).expect("files");
     // The certificate has come, and its key has not yet.
-    fs::copy(authority.path("other.pem"), authority.path("first.pem")).expect("copied");
+    fs::copy(ca.path("other.pem"), ca.path("first.pem")).expect("copied");
     tokio::time::advance(A_WHILE).await;
     assert_eq!(
         name_of_server(&open(&acceptor, &connector).await.1).as_deref(),
         Some("first")
     );
-    fs::copy(authority.path("other.key"), authority.path("first.key")).expect("copied");
+    fs::copy(ca.path("other.key"), ca.path("first.key")).expect("copied");
     tokio::time::advance(A_WHILE).await;
     assert_eq!(
         name_of_server(&open(&acceptor, &connector).await.1).as_deref(),
@@ -123,12 +124,12 @@ async fn a_file_as_long_and_as_old_as_the_last_is_read_as_well() {
 
 #[test]
 fn the_file_to_blame_is_named() {
-    let authority = Authority::new();
-    authority.sign("a", 1, Validity::Now);
-    authority.sign("b", 2, Validity::Now);
-    let missing = authority.path("missing");
-    let empty = authority.path("empty");
-    let foreign = authority.path("b.key");
+    let ca = Ca::generate();
+    ca.sign("a", 1, Validity::Now);
+    ca.sign("b", 2, Validity::Now);
+    let missing = ca.path("missing");
+    let empty = ca.path("empty");
+    let foreign = ca.path("b.key");
     fs::write(&empty, "nothing here").expect("written");
     let blamed = |server: crate::Server, path: &std::path::Path| {
         let error = Acceptor::new(server)
@@ -140,14 +141,14 @@ fn the_file_to_blame_is_named() {
         blamed(
             crate::Server {
                 cert: path.clone(),
-                ..authority.server("a", Callers::Anyone)
+                ..ca.server("a", Callers::Anyone)
             },
             path,
         );
         blamed(
             crate::Server {
                 key: path.clone(),
-                ..authority.server("a", Callers::Anyone)
+                ..ca.server("a", Callers::Anyone)
             },
             path,
         );
@@ -159,16 +160,16 @@ fn the_file_to_blame_is_named() {
                 names_user: true,
             }
         };
-        blamed(authority.server("a", callers(path, None)), path);
+        blamed(ca.server("a", callers(path, None)), path);
         blamed(
-            authority.server("a", callers(&authority.path("ca.pem"), Some(path))),
+            ca.server("a", callers(&ca.path("ca.pem"), Some(path))),
             path,
         );
     }
     blamed(
         crate::Server {
             key: foreign.clone(),
-            ..authority.server("a", Callers::Anyone)
+            ..ca.server("a", Callers::Anyone)
         },
         &foreign,
     );

@@ -9,6 +9,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DnType, DnValue, ExtendedKeyUsagePurpose,
     IsCa, KeyUsagePurpose,
 };
+use testkit::{Ca, Validity};
 use tokio::io::duplex;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::crypto::ring;
@@ -16,7 +17,7 @@ use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
 
-use super::authority::{Authority, Validity};
+use super::ca::CaExt;
 use super::handshakes::{assert_refused, connect};
 use crate::certified_name::common_name;
 use crate::files::{certificates, private_key};
@@ -28,9 +29,9 @@ fn authority(params: &mut CertificateParams) {
 
 /// One file has all roles, as `openssl req -x509` makes it.
 #[tokio::test]
-async fn a_self_signed_certificate_serves_calls_and_is_the_authority() {
-    let ours = Authority::new();
-    let stranger = Authority::new();
+async fn a_self_signed_certificate_serves_calls_and_is_the_ca() {
+    let ours = Ca::generate();
+    let outsider = Ca::generate();
     let server = || ours.server("ca", ours.certified());
     let name = connect(server(), ours.client(Some("ca")), "localhost")
         .await
@@ -42,14 +43,14 @@ async fn a_self_signed_certificate_serves_calls_and_is_the_authority() {
     );
     // Its issuer has the same name.
     let trusting = |client: Client| Client {
-        trust: Trust::Authorities(ours.path("ca.pem")),
+        trust: Trust::CaCertificates(ours.path("ca.pem")),
         ..client
     };
     assert_refused(
-        connect(server(), trusting(stranger.client(Some("ca"))), "localhost").await,
+        connect(server(), trusting(outsider.client(Some("ca"))), "localhost").await,
         "AlertReceived",
     );
-    let other = stranger.server("ca", Callers::Anyone);
+    let other = outsider.server("ca", Callers::Anyone);
     assert_refused(
         connect(other, ours.client(None), "localhost").await,
         "UnknownIssuer",
@@ -57,8 +58,8 @@ async fn a_self_signed_certificate_serves_calls_and_is_the_authority() {
 }
 
 #[tokio::test]
-async fn an_authority_that_another_one_signed_is_checked_like_any_certificate() {
-    let ours = Authority::new();
+async fn a_ca_that_another_one_signed_is_checked_like_any_certificate() {
+    let ours = Ca::generate();
     ours.sign_with("good", 1, Validity::Now, authority);
     ours.sign_with("expired", 2, Validity::Past, authority);
     ours.sign_with("early", 3, Validity::Future, authority);
@@ -116,7 +117,7 @@ async fn a_trusted_certificate_that_may_not_sign_is_valid_only_itself() {
         |params| params.key_usages = vec![KeyUsagePurpose::DigitalSignature],
     ];
     for change in changes {
-        let pinned = Authority::with(change);
+        let pinned = Ca::with(change);
         pinned.sign("root", 1, Validity::Now);
         let server = |name| pinned.server(name, pinned.certified());
         connect(server("ca"), pinned.client(Some("ca")), "localhost")
@@ -134,9 +135,9 @@ async fn a_trusted_certificate_that_may_not_sign_is_valid_only_itself() {
 }
 
 #[tokio::test]
-async fn a_trusted_certificate_does_not_hide_an_authority_with_the_same_name() {
-    let pinned = Authority::with(|params| params.is_ca = IsCa::ExplicitNoCa);
-    let ours = Authority::new();
+async fn a_trusted_certificate_does_not_hide_a_ca_with_the_same_name() {
+    let pinned = Ca::with(|params| params.is_ca = IsCa::ExplicitNoCa);
+    let ours = Ca::generate();
     ours.sign("anna", 1, Validity::Now);
     let both = [&pinned, &ours].map(|one| fs::read(one.path("ca.pem")).expect("a file"));
     fs::write(ours.path("ca.pem"), both.concat()).expect("written");
@@ -150,11 +151,10 @@ async fn a_trusted_certificate_does_not_hide_an_authority_with_the_same_name() {
 }
 
 #[tokio::test]
-async fn an_authority_with_a_path_length_of_zero_permits_no_intermediate() {
+async fn a_ca_with_a_path_length_of_zero_permits_no_intermediate() {
     for length in [0, 1] {
-        let ours = Authority::with(|params| {
-            params.is_ca = IsCa::Ca(BasicConstraints::Constrained(length))
-        });
+        let ours =
+            Ca::with(|params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(length)));
         ours.sign("server", 1, Validity::Now);
         ours.sign_by_intermediate("anna", 1, |_| {});
         let outcome = connect(
@@ -180,10 +180,10 @@ async fn each_issuer_of_a_chain_must_be_valid_for_signing_callers() {
             params.custom_extensions[0].set_criticality(true);
         },
     ];
-    let ours = Authority::new();
+    let ours = Ca::generate();
     ours.sign("server", 1, Validity::Now);
     for change in changes {
-        let flawed = Authority::with(change);
+        let flawed = Ca::with(change);
         flawed.sign("anna", 1, Validity::Now);
         ours.sign_by_intermediate("anna", 1, change);
         for issuer in [&flawed, &ours] {
@@ -205,8 +205,8 @@ async fn each_issuer_of_a_chain_must_be_valid_for_signing_callers() {
 }
 
 #[tokio::test]
-async fn the_refusal_names_the_authority_and_its_defect() {
-    let expired = Authority::with(|params| params.not_after = rcgen::date_time_ymd(2001, 1, 1));
+async fn the_refusal_names_the_ca_and_its_defect() {
+    let expired = Ca::with(|params| params.not_after = rcgen::date_time_ymd(2001, 1, 1));
     expired.sign("server", 1, Validity::Now);
     let outcome = connect(
         expired.server("server", Callers::Anyone),
@@ -214,20 +214,17 @@ async fn the_refusal_names_the_authority_and_its_defect() {
         "localhost",
     )
     .await;
-    assert_refused(
-        outcome,
-        "the authority CN=ca may not sign this chain: Expired",
-    );
+    assert_refused(outcome, "the CA CN=ca may not sign this chain: Expired");
 }
 
 #[tokio::test]
-async fn two_authorities_with_one_name_can_each_have_a_revocation_list() {
-    let old = Authority::new();
-    let new = Authority::new();
-    for (authority, serial) in [(&old, 10), (&new, 20)] {
-        authority.sign("good", serial, Validity::Now);
-        authority.sign("revoked", serial + 1, Validity::Now);
-        authority.revoke(&[serial + 1]);
+async fn two_cas_with_one_name_can_each_have_a_revocation_list() {
+    let old = Ca::generate();
+    let new = Ca::generate();
+    for (ca, serial) in [(&old, 10), (&new, 20)] {
+        ca.sign("good", serial, Validity::Now);
+        ca.sign("revoked", serial + 1, Validity::Now);
+        ca.revoke(&[serial + 1]);
     }
     for file in ["ca.pem", "crl.pem"] {
         let both = [&old, &new].map(|one| fs::read(one.path(file)).expect("a file"));
@@ -241,10 +238,10 @@ async fn two_authorities_with_one_name_can_each_have_a_revocation_list() {
         allowed: Vec::new(),
         names_user: true,
     };
-    for authority in [&old, &new] {
+    for ca in [&old, &new] {
         let client = |name| Client {
             trust: Trust::AnyServer,
-            ..authority.client(Some(name))
+            ..ca.client(Some(name))
         };
         let call = |name| {
             connect(
@@ -261,8 +258,8 @@ async fn two_authorities_with_one_name_can_each_have_a_revocation_list() {
 #[tokio::test]
 async fn a_list_can_encode_its_issuer_differently() {
     let name = DnValue::PrintableString("CA".try_into().expect("printable"));
-    let ours = Authority::new();
-    let lister = Authority::with(|params| params.distinguished_name.push(DnType::CommonName, name));
+    let ours = Ca::generate();
+    let lister = Ca::with(|params| params.distinguished_name.push(DnType::CommonName, name));
     ours.sign("anna", 1, Validity::Now);
     lister.revoke(&[1]);
     let trusted_ca = ours.path("ca.pem");
@@ -285,8 +282,8 @@ async fn a_list_can_encode_its_issuer_differently() {
 }
 
 #[tokio::test]
-async fn each_revocation_list_of_an_authority_counts() {
-    let ours = Authority::new();
+async fn each_revocation_list_of_a_ca_counts() {
+    let ours = Ca::generate();
     for (serial, name) in (1..).zip(["first", "second", "good"]) {
         ours.sign(name, serial, Validity::Now);
     }
@@ -330,8 +327,9 @@ async fn call_as_v1(
     callers: Callers,
     version: &'static SupportedProtocolVersion,
 ) -> io::Result<Option<String>> {
-    let ours = Authority::new();
+    let ours = Ca::generate();
     let folder = Path::new("tests/v1");
+    #[expect(deprecated, reason = "only for its lack of post-quantum key exchange")]
     let provider = Arc::new(ring::default_provider());
     let key = provider
         .key_provider
@@ -370,13 +368,13 @@ async fn callers_may_show_a_certificate_of_x509_v1() {
         allowed: Vec::new(),
         names_user: true,
     };
-    let stranger = Authority::new();
+    let outsider = Ca::generate();
     for version in [&TLS12, &TLS13] {
         let name = call_as_v1(callers("tests/v1/ca.pem".into()), version)
             .await
             .expect("its authority is trusted");
         assert_eq!(name.as_deref(), Some("anna"), "{version:?}");
-        let refused = call_as_v1(callers(stranger.path("ca.pem")), version)
+        let refused = call_as_v1(callers(outsider.path("ca.pem")), version)
             .await
             .expect_err("another authority");
         assert!(refused.to_string().contains("UnknownIssuer"), "{refused}");
@@ -385,7 +383,7 @@ async fn callers_may_show_a_certificate_of_x509_v1() {
 
 #[tokio::test]
 async fn our_client_shows_a_certificate_of_x509_v1_if_the_key_belongs_to_it() {
-    let ours = Authority::new();
+    let ours = Ca::generate();
     ours.sign("server", 1, Validity::Now);
     let callers = Callers::Certified {
         trusted_ca: "tests/v1/ca.pem".into(),

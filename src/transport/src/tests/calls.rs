@@ -1,4 +1,4 @@
-//! Tests of calls with one answer: requests, answers, deadlines and errors.
+//! Tests of calls with one response: requests, answers, deadlines and errors.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt, future, stream};
 use proto::quoratepb::*;
+use testkit::TIMEOUT;
 use tokio::sync::{oneshot, watch};
 
-use super::LONG;
 use super::fake::{Fake, appended, entry, header, taken, vote};
 use super::served::Served;
 use crate::{Absent, CallError, Dialer, Listener, Network, Peer};
@@ -25,14 +25,17 @@ async fn raft_calls_go_through_and_back() {
         last_log_id: Some(LOG_ID),
         ..Default::default()
     };
-    assert_eq!(peer.heartbeat(entry(5, "x"), LONG).await, Ok(appended(5)));
+    assert_eq!(
+        peer.heartbeat(entry(5, "x"), TIMEOUT).await,
+        Ok(appended(5))
+    );
     let granted = |granted| VoteResponse {
         vote: Some(vote(3)),
         granted,
         last_log_id: Some(LOG_ID),
     };
-    assert_eq!(peer.vote(ballot, LONG).await, Ok(granted(true)));
-    assert_eq!(peer.pre_vote(ballot, LONG).await, Ok(granted(false)));
+    assert_eq!(peer.vote(ballot, TIMEOUT).await, Ok(granted(true)));
+    assert_eq!(peer.pre_vote(ballot, TIMEOUT).await, Ok(granted(false)));
     let transfer = TransferLeaderRequest {
         last_log_id: Some(LOG_ID),
         ..Default::default()
@@ -41,18 +44,18 @@ async fn raft_calls_go_through_and_back() {
         flushed: Some(LOG_ID),
     });
     assert_eq!(
-        peer.transfer_leader(transfer, LONG).await,
+        peer.transfer_leader(transfer, TIMEOUT).await,
         Ok(TransferLeaderResponse {
             outcome: Some(behind)
         })
     );
     let read = read_index_response::Outcome::Vote(vote(3));
-    let question = ReadIndexRequest {
+    let request = ReadIndexRequest {
         header: Some(header()),
         vote: Some(vote(3)),
     };
     assert_eq!(
-        peer.read_index(question, LONG).await,
+        peer.read_index(request, TIMEOUT).await,
         Ok(ReadIndexResponse {
             outcome: Some(read)
         })
@@ -71,7 +74,7 @@ async fn forwarded_calls_go_through_and_back() {
         outcome: Some(propose_outcome::Outcome::Applied(LogId { term: 1, index })),
     };
     assert_eq!(
-        peer.propose(proposals, LONG).await,
+        peer.propose(proposals, TIMEOUT).await,
         Ok(ProposeResponse {
             outcomes: vec![applied(1), applied(2)]
         })
@@ -84,27 +87,27 @@ async fn forwarded_calls_go_through_and_back() {
         checked_at: vec![8, 9],
     };
     assert_eq!(
-        peer.renew_leases(renewal, LONG).await,
+        peer.renew_leases(renewal, TIMEOUT).await,
         Ok(RenewLeasesResponse {
             outcome: Some(renewed)
         })
     );
-    let life = |granted_ttl| LeaseLife {
+    let lifetime = |granted_ttl| LeaseLifetime {
         granted_ttl,
         remaining: 1,
     };
-    let lives = lease_life_response::Outcome::Lives(LeaseLives {
-        lives: vec![life(9), life(7)],
+    let lifetimes = lease_lifetime_response::Outcome::Lifetimes(LeaseLifetimes {
+        lifetimes: vec![lifetime(9), lifetime(7)],
     });
-    let question = LeaseLifeRequest {
+    let request = LeaseLifetimeRequest {
         header: None,
         ids: vec![9, 7],
         checked_at: Some(8),
     };
     assert_eq!(
-        peer.lease_life(question, LONG).await,
-        Ok(LeaseLifeResponse {
-            outcome: Some(lives)
+        peer.lease_lifetime(request, TIMEOUT).await,
+        Ok(LeaseLifetimeResponse {
+            outcome: Some(lifetimes)
         })
     );
     let member = Member {
@@ -122,7 +125,7 @@ async fn forwarded_calls_go_through_and_back() {
                 header: None,
                 change,
             },
-            LONG,
+            TIMEOUT,
         )
         .await;
     assert_eq!(
@@ -137,12 +140,12 @@ async fn forwarded_calls_go_through_and_back() {
                 header: None,
                 with_traffic: true,
             },
-            LONG,
+            TIMEOUT,
         )
         .await
-        .expect("an answer");
+        .expect("a response");
     assert_eq!((reported.applied, reported.traffic.len()), (5, 1));
-    let probed = peer.probe(LONG).await.expect("an answer");
+    let probed = peer.probe(TIMEOUT).await.expect("a response");
     assert_eq!((probed.cluster_id, probed.member_id), (7, 2));
 }
 
@@ -151,13 +154,15 @@ async fn a_served_member_gets_the_timeout_of_the_caller() {
     let fake = Arc::new(Fake::default());
     let served = Served::start(fake.clone()).await;
     let peer = served.dial();
-    peer.probe(Duration::from_secs(7)).await.expect("an answer");
+    peer.probe(Duration::from_secs(700))
+        .await
+        .expect("a response");
     let calls = fake.calls.lock().clone();
     let [("probe", timeout)] = calls[..] else {
         panic!("{calls:?}")
     };
     assert!(
-        timeout <= Duration::from_secs(7) && timeout > Duration::from_secs(1),
+        timeout <= Duration::from_secs(700) && timeout > Duration::from_secs(600),
         "{timeout:?}"
     );
 }
@@ -171,14 +176,20 @@ async fn a_connection_reaches_whichever_member_is_served_now() {
     let caller = Network::default().dial(&[format!("http://{}", listener.addresses()[0])]);
     let (_stop, stopped) = oneshot::channel::<()>();
     tokio::spawn(listener.serve(peer, async { stopped.await.unwrap_or(()) }));
-    assert_eq!(caller.probe(LONG).await, Err(CallError::NotServing));
+    assert_eq!(caller.probe(TIMEOUT).await, Err(CallError::NotServing));
     assert_eq!(
-        caller.heartbeat(entry(5, "x"), LONG).await,
+        caller.heartbeat(entry(5, "x"), TIMEOUT).await,
         Err(CallError::NotServing)
     );
     served.send_replace(Arc::new(Fake::default()));
-    assert_eq!(caller.heartbeat(entry(5, "x"), LONG).await, Ok(appended(5)));
-    assert_eq!(caller.probe(LONG).await.expect("an answer").member_id, 2);
+    assert_eq!(
+        caller.heartbeat(entry(5, "x"), TIMEOUT).await,
+        Ok(appended(5))
+    );
+    assert_eq!(
+        caller.probe(TIMEOUT).await.expect("a response").member_id,
+        2
+    );
 }
 
 #[tokio::test]
@@ -196,17 +207,17 @@ async fn every_kind_of_call_brings_back_the_error() {
     ] {
         let served = Served::start(Fake::failing(error.clone())).await;
         let peer = served.dial();
-        assert_eq!(peer.probe(LONG).await, Err(error.clone()));
+        assert_eq!(peer.probe(TIMEOUT).await, Err(error.clone()));
         assert_eq!(
-            peer.heartbeat(entry(1, "x"), LONG).await,
+            peer.heartbeat(entry(1, "x"), TIMEOUT).await,
             Err(error.clone())
         );
         assert_eq!(
-            peer.snapshot(stream::empty().boxed(), LONG).await,
+            peer.snapshot(stream::empty().boxed(), TIMEOUT).await,
             Err(error.clone())
         );
         let mut responses = peer
-            .append(stream::iter([entry(1, "x")]).boxed(), LONG)
+            .append(stream::iter([entry(1, "x")]).boxed(), TIMEOUT)
             .await
             .expect("a stream");
         assert_eq!(responses.next().await, Some(Err(error)));
@@ -215,7 +226,7 @@ async fn every_kind_of_call_brings_back_the_error() {
 }
 
 #[tokio::test]
-async fn an_answer_that_does_not_come_is_a_timeout() {
+async fn a_response_that_does_not_come_is_a_timeout() {
     let served = Served::start(Arc::new(Fake {
         is_stuck: true,
         ..Fake::default()
@@ -234,11 +245,11 @@ async fn sixty_four_mebibytes_pass() {
     let peer = served.dial();
     let payload = vec![7; 64 * 1024 * 1024];
     assert_eq!(
-        peer.heartbeat(entry(5, payload), LONG * 3).await,
+        peer.heartbeat(entry(5, payload), TIMEOUT * 3).await,
         Ok(appended(5))
     );
     assert_eq!(
-        peer.snapshot(stream::iter([SnapshotChunk::default()]).boxed(), LONG)
+        peer.snapshot(stream::iter([SnapshotChunk::default()]).boxed(), TIMEOUT)
             .await,
         Ok(taken(1))
     );
@@ -250,27 +261,27 @@ async fn a_request_that_is_too_large_is_malformed() {
     let peer = served.dial();
     let payload = vec![7; crate::MESSAGE_BYTES_MAX + 1];
     let error = peer
-        .heartbeat(entry(5, payload), LONG)
+        .heartbeat(entry(5, payload), TIMEOUT)
         .await
         .expect_err("too large");
     assert!(matches!(error, CallError::Malformed(_)), "{error:?}");
 }
 
 #[tokio::test]
-async fn each_of_many_questions_gets_its_own_answer() {
+async fn each_of_many_requests_gets_its_own_response() {
     let served = Served::start(Arc::default()).await;
     let peer = served.dial();
-    let asked = (1..2000).map(|index| {
+    let request = (1..2000).map(|index| {
         // Some are too large to share a stream.
         let payload = vec![7; if index % 100 == 0 { 100_000 } else { 1 }];
-        let answer = peer.heartbeat(entry(index, payload), LONG);
-        async move { assert_eq!(answer.await, Ok(appended(index))) }
+        let response = peer.heartbeat(entry(index, payload), TIMEOUT);
+        async move { assert_eq!(response.await, Ok(appended(index))) }
     });
-    future::join_all(asked).await;
+    future::join_all(request).await;
 }
 
 #[tokio::test]
-async fn a_question_without_an_answer_holds_up_no_other() {
+async fn a_request_without_a_response_holds_up_no_other() {
     let served = Served::start(Arc::new(Fake {
         is_stuck: true,
         ..Fake::default()
@@ -282,5 +293,8 @@ async fn a_question_without_an_answer_holds_up_no_other() {
         (0..2000).map(|_| peer.read_index(ReadIndexRequest::default(), Duration::from_secs(1)));
     let (stuck, many) = future::join(stuck, future::join_all(many)).await;
     assert_eq!(stuck, Err(CallError::Timeout));
-    assert!(many.iter().all(|answer| *answer == Err(CallError::Timeout)));
+    assert!(
+        many.iter()
+            .all(|response| *response == Err(CallError::Timeout))
+    );
 }

@@ -9,7 +9,9 @@ use parking_lot::Mutex;
 use proto::quoratepb::{self, *};
 use tokio::sync::watch;
 
-use crate::{Absent, Answer, CallError, Header, Peer, PeerCall, PeerReply, Requests, Responses};
+use crate::{
+    Absent, CallError, Header, Peer, PeerCall, PeerReply, Requests, ResponseFuture, Responses,
+};
 
 type OnAppend = dyn Fn(Requests<AppendRequest>) -> Responses<AppendResponse> + Send + Sync;
 type OnSnapshot = dyn Fn(Requests<SnapshotChunk>) -> BoxFuture<'static, Result<SnapshotResponse, CallError>>
@@ -20,9 +22,9 @@ type OnSnapshot = dyn Fn(Requests<SnapshotChunk>) -> BoxFuture<'static, Result<S
 pub(super) struct Fake {
     /// Error that answers every call.
     pub(super) failure: Option<CallError>,
-    /// Whether calls with one answer get none.
+    /// Whether calls with one response get none.
     pub(super) is_stuck: bool,
-    /// Signal that calls with one answer wait for.
+    /// Signal that calls with one response wait for.
     pub(super) released: Option<watch::Receiver<bool>>,
     pub(super) on_append: Box<OnAppend>,
     pub(super) on_snapshot: Box<OnSnapshot>,
@@ -57,17 +59,17 @@ impl Fake {
         })
     }
 
-    fn answer<T: Send + 'static>(
+    fn respond<T: Send + 'static>(
         &self,
         name: &'static str,
         timeout: Duration,
         response: T,
-    ) -> Answer<T> {
+    ) -> ResponseFuture<T> {
         self.calls.lock().push((name, timeout));
         if self.is_stuck {
             return future::pending().boxed();
         }
-        let answer = self.failure.clone().map_or(Ok(response), Err);
+        let response = self.failure.clone().map_or(Ok(response), Err);
         let released = self.released.clone();
         async move {
             if let Some(mut released) = released {
@@ -76,7 +78,7 @@ impl Fake {
                     .await
                     .expect("the test goes on");
             }
-            answer
+            response
         }
         .boxed()
     }
@@ -140,7 +142,7 @@ impl Peer for Fake {
         &self,
         requests: Requests<AppendRequest>,
         _: Duration,
-    ) -> Answer<Responses<AppendResponse>> {
+    ) -> ResponseFuture<Responses<AppendResponse>> {
         future::ready(
             self.failure
                 .clone()
@@ -149,7 +151,7 @@ impl Peer for Fake {
         .boxed()
     }
 
-    fn call(&self, call: PeerCall, timeout: Duration) -> Answer<PeerReply> {
+    fn call(&self, call: PeerCall, timeout: Duration) -> ResponseFuture<PeerReply> {
         let name = call.name();
         let voted = |request: VoteRequest, granted| VoteResponse {
             vote: request.vote,
@@ -190,15 +192,15 @@ impl Peer for Fake {
                     outcome: Some(outcome),
                 })
             }
-            PeerCall::LeaseLife(request) => {
-                let lives = request.ids.into_iter().map(|granted_ttl| LeaseLife {
+            PeerCall::LeaseLifetime(request) => {
+                let lifetimes = request.ids.into_iter().map(|granted_ttl| LeaseLifetime {
                     granted_ttl,
                     remaining: 1,
                 });
-                let outcome = lease_life_response::Outcome::Lives(LeaseLives {
-                    lives: lives.collect(),
+                let outcome = lease_lifetime_response::Outcome::Lifetimes(LeaseLifetimes {
+                    lifetimes: lifetimes.collect(),
                 });
-                PeerReply::LeaseLife(LeaseLifeResponse {
+                PeerReply::LeaseLifetime(LeaseLifetimeResponse {
                     outcome: Some(outcome),
                 })
             }
@@ -225,20 +227,24 @@ impl Peer for Fake {
                 return Absent.call(call, timeout);
             }
         };
-        self.answer(name, timeout, reply)
+        self.respond(name, timeout, reply)
     }
 
-    fn probe(&self, timeout: Duration) -> Answer<ProbeResponse> {
+    fn probe(&self, timeout: Duration) -> ResponseFuture<ProbeResponse> {
         let response = ProbeResponse {
             cluster_id: 7,
             member_id: 2,
             version: 1,
             ..Default::default()
         };
-        self.answer("probe", timeout, response)
+        self.respond("probe", timeout, response)
     }
 
-    fn fetch(&self, request: FetchRequest, _: Duration) -> Answer<Responses<SnapshotChunk>> {
+    fn fetch(
+        &self,
+        request: FetchRequest,
+        _: Duration,
+    ) -> ResponseFuture<Responses<SnapshotChunk>> {
         if let Some(error) = &self.failure {
             return future::ready(Err(error.clone())).boxed();
         }
@@ -260,7 +266,11 @@ impl Peer for Fake {
         .boxed()
     }
 
-    fn snapshot(&self, chunks: Requests<SnapshotChunk>, _: Duration) -> Answer<SnapshotResponse> {
+    fn snapshot(
+        &self,
+        chunks: Requests<SnapshotChunk>,
+        _: Duration,
+    ) -> ResponseFuture<SnapshotResponse> {
         match &self.failure {
             Some(error) => future::ready(Err(error.clone())).boxed(),
             None => (self.on_snapshot)(chunks),

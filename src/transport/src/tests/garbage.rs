@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use testkit::TIMEOUT;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::LONG;
 use super::served::Served;
 use crate::{Listener, SetupError};
 
@@ -24,12 +24,12 @@ async fn garbage_closes_its_connection_and_no_other() {
     ] {
         let mut stream = TcpStream::connect(&address).await.expect("a connection");
         stream.write_all(garbage).await.expect("written");
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // The connection ends with or without a reset.
-        let _ = timeout(LONG, stream.read_to_end(&mut answer))
+        let _ = timeout(TIMEOUT, stream.read_to_end(&mut response))
             .await
             .expect("the listener closes the connection");
-        peer.probe(LONG).await.expect("members are served");
+        peer.probe(TIMEOUT).await.expect("members are served");
     }
 }
 
@@ -39,17 +39,17 @@ async fn silent_connections_delay_neither_members_nor_the_end() {
     let address = served.url.trim_start_matches("http://").to_owned();
     let earlier = served.dial();
     let mut silent = Vec::new();
-    earlier.probe(LONG).await.expect("members are served");
+    earlier.probe(TIMEOUT).await.expect("members are served");
     for _ in 0..crate::accept::connections_max() + 10 {
         silent.push(TcpStream::connect(&address).await.expect("a connection"));
     }
     served
         .dial()
-        .probe(LONG)
+        .probe(TIMEOUT)
         .await
         .expect("a member replaces a silent connection");
-    earlier.probe(LONG).await.expect("members are served");
-    timeout(LONG, served.stop())
+    earlier.probe(TIMEOUT).await.expect("members are served");
+    timeout(TIMEOUT, served.stop())
         .await
         .expect("stopping is bounded");
 }

@@ -4,44 +4,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, future, stream};
+use testkit::{Poller, TIMEOUT, with_frozen_clock};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::{Instant, timeout};
 
-use super::LONG;
 use super::fake::{Fake, appended, entry};
 use super::served::{Served, always};
-use crate::{CallError, Dialer, Listener, Network, Peer};
-
-/// Calls `peer` until it answers, and returns how long that took.
-async fn reached(peer: &Arc<dyn Peer>) -> Duration {
-    let begun = Instant::now();
-    while peer.probe(LONG).await.is_err() {
-        assert!(begun.elapsed() < LONG, "it never came back");
-        tokio::task::yield_now().await;
-    }
-    begun.elapsed()
-}
+use crate::{CallError, Dialer, Listener, Network};
 
 #[tokio::test]
 async fn a_dead_member_costs_no_time_and_is_reached_when_it_is_back() {
     let served = Served::start(Arc::default()).await;
     let peer = served.dial();
     let url = served.url.clone();
-    peer.probe(LONG).await.expect("it serves");
+    peer.probe(TIMEOUT).await.expect("it serves");
     served.stop().await;
-    let begun = Instant::now();
-    for _ in 0..1000 {
-        let error = peer.probe(LONG).await.expect_err("it is gone");
-        assert!(matches!(error, CallError::Unreachable(_)), "{error:?}");
-    }
-    assert!(
-        begun.elapsed() < Duration::from_secs(10),
-        "calls waited: {:?}",
-        begun.elapsed()
-    );
+    with_frozen_clock(async {
+        for _ in 0..1000 {
+            let error = peer.probe(TIMEOUT).await.expect_err("it is gone");
+            assert!(matches!(error, CallError::Unreachable(_)), "{error:?}");
+        }
+    })
+    .await;
     let _served = Served::start_at(&url, Arc::default()).await;
-    let took = reached(&peer).await;
-    assert!(took < Duration::from_secs(8), "{took:?}");
+    let poller = Poller::start();
+    while peer.probe(TIMEOUT).await.is_err() {
+        poller.wait("it never came back").await;
+    }
 }
 
 #[tokio::test]
@@ -63,7 +52,7 @@ async fn calls_given_up_while_a_member_starts_do_not_cost_the_connection() {
     };
     tokio::select! {
         biased;
-        answer = peer.probe(LONG) => drop(answer.expect("it was asked before the member served")),
+        response = peer.probe(TIMEOUT) => drop(response.expect("it was asked before the member served")),
         () = served => unreachable!("it is never stopped"),
     }
 }
@@ -76,22 +65,21 @@ async fn replication_finds_a_member_that_is_back() {
     let requests = stream::iter([entry(1, "x")])
         .chain(stream::pending())
         .boxed();
-    let mut responses = peer.append(requests, LONG).await.expect("a stream");
+    let mut responses = peer.append(requests, TIMEOUT).await.expect("a stream");
     assert_eq!(responses.next().await, Some(Ok(appended(1))));
     served.stop().await;
     assert_eq!(responses.next().await, Some(Err(CallError::NotServing)));
     assert_eq!(responses.next().await, None);
     let _served = Served::start_at(&url, Arc::default()).await;
-    let begun = Instant::now();
+    let poller = Poller::start();
     let mut responses = loop {
         match peer
-            .append(stream::iter([entry(2, "x")]).boxed(), LONG)
+            .append(stream::iter([entry(2, "x")]).boxed(), TIMEOUT)
             .await
         {
             Ok(responses) => break responses,
-            Err(error) => assert!(begun.elapsed() < LONG, "{error:?}"),
+            Err(error) => poller.wait(&error.to_string()).await,
         }
-        tokio::task::yield_now().await;
     };
     assert_eq!(responses.next().await, Some(Ok(appended(2))));
 }
@@ -106,14 +94,14 @@ async fn urls_are_tried_in_turn() {
     let dead = format!("http://{}", silent.local_addr().expect("an address"));
     let served = Served::start(Arc::default()).await;
     let peer = Network::default().dial(&[dead, "nonsense".to_owned(), served.url.clone()]);
-    peer.probe(LONG).await.expect("the last one answers");
+    peer.probe(TIMEOUT).await.expect("the last one responds");
 }
 
 #[tokio::test]
 async fn the_error_gives_the_reason_for_each_url() {
     let error = Network::default()
         .dial(&["nonsense".to_owned(), "ftp://a:1".to_owned()])
-        .probe(LONG)
+        .probe(TIMEOUT)
         .await;
     let Err(CallError::Unreachable(reason)) = error else {
         panic!("{error:?}")
@@ -122,7 +110,7 @@ async fn the_error_gives_the_reason_for_each_url() {
         reason.contains("nonsense: ") && reason.contains("; ftp://a:1: not an http"),
         "{reason}"
     );
-    let error = Network::default().dial(&[]).probe(LONG).await;
+    let error = Network::default().dial(&[]).probe(TIMEOUT).await;
     assert_eq!(
         error,
         Err(CallError::Unreachable("it has no URL".to_owned()))
@@ -149,11 +137,11 @@ async fn a_server_that_closes_connections_at_once_is_not_flooded() {
     let begun = Instant::now();
     let mut calls = 0_u32;
     while !accepting.is_finished() {
-        peer.probe(LONG)
+        peer.probe(TIMEOUT)
             .await
             .expect_err("the server closes the connection");
         calls += 1;
-        assert!(begun.elapsed() < LONG, "{calls} calls");
+        assert!(begun.elapsed() < TIMEOUT, "{calls} calls");
         tokio::task::yield_now().await;
     }
     assert!(
@@ -172,13 +160,13 @@ async fn a_stopping_member_cuts_off_calls_without_end() {
     }))
     .await;
     let peer = served.dial();
-    let call = tokio::spawn(peer.probe(LONG));
+    let call = tokio::spawn(peer.probe(Duration::from_secs(3600)));
     // The connection is there and the call is on its way when a second one has timed out.
     assert_eq!(
         peer.probe(Duration::from_secs(1)).await,
         Err(CallError::Timeout)
     );
-    timeout(Duration::from_secs(5), served.stop())
+    timeout(TIMEOUT, served.stop())
         .await
         .expect("stopping is bounded");
     let error = call.await.expect("no panic").expect_err("it was cut off");
@@ -186,7 +174,7 @@ async fn a_stopping_member_cuts_off_calls_without_end() {
 }
 
 #[tokio::test]
-async fn a_stopping_member_answers_the_questions_that_it_read() {
+async fn a_stopping_member_serves_the_requests_that_it_read() {
     let (release, released) = tokio::sync::watch::channel(false);
     let waiting = Arc::new(Fake {
         released: Some(released),
@@ -194,7 +182,7 @@ async fn a_stopping_member_answers_the_questions_that_it_read() {
     });
     let served = Served::start(waiting.clone()).await;
     let peer = served.dial();
-    let read = tokio::spawn(peer.heartbeat(entry(1, "x"), LONG));
+    let read = tokio::spawn(peer.heartbeat(entry(1, "x"), TIMEOUT));
     while waiting.calls.lock().is_empty() {
         tokio::task::yield_now().await;
     }
@@ -206,7 +194,7 @@ async fn a_stopping_member_answers_the_questions_that_it_read() {
             .await
         {
             Err(CallError::Timeout) => {}
-            answer => break answer,
+            response => break response,
         }
         release.send_replace(true);
     };
@@ -219,22 +207,25 @@ async fn a_stopping_member_answers_the_questions_that_it_read() {
 }
 
 #[tokio::test]
-async fn a_question_to_a_member_that_stopped_may_have_had_an_effect() {
+async fn a_request_to_a_member_that_stopped_may_have_had_an_effect() {
     let stuck = Arc::new(Fake {
         is_stuck: true,
         ..Fake::default()
     });
     let served = Served::start(stuck.clone()).await;
     let peer = served.dial();
-    let asked = tokio::spawn(peer.heartbeat(entry(1, "x"), LONG));
+    let request = tokio::spawn(peer.heartbeat(entry(1, "x"), TIMEOUT));
     while stuck.calls.lock().is_empty() {
         tokio::task::yield_now().await;
     }
     served.stop().await;
-    let error = asked.await.expect("no panic").expect_err("it was cut off");
+    let error = request
+        .await
+        .expect("no panic")
+        .expect_err("it was cut off");
     assert!(matches!(error, CallError::Interrupted(_)), "{error:?}");
     let error = peer
-        .heartbeat(entry(2, "x"), LONG)
+        .heartbeat(entry(2, "x"), TIMEOUT)
         .await
         .expect_err("it is gone");
     assert!(matches!(error, CallError::Unreachable(_)), "{error:?}");

@@ -9,8 +9,3 @@ mod served;
 mod snapshots;
 mod streams;
 mod tls;
-
-use std::time::Duration;
-
-/// Deadline that suffices on a busy machine. No test waits until it has passed.
-const LONG: Duration = Duration::from_secs(20);

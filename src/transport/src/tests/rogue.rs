@@ -6,14 +6,14 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use testkit::TIMEOUT;
 use tokio::net::TcpListener;
 
-use super::LONG;
 use crate::{CallError, Dialer, Network};
 
 /// Returns the error of a call to a server that answers every request with `headers` and
 /// `trailers`.
-async fn answered_with(
+async fn responding_with(
     status: u16,
     headers: &'static [(&'static str, &'static str)],
     trailers: &'static [(&'static str, &'static str)],
@@ -41,7 +41,7 @@ async fn answered_with(
     });
     let error = Network::default()
         .dial(&[url])
-        .probe(LONG)
+        .probe(TIMEOUT)
         .await
         .expect_err("no member");
     serving.abort();
@@ -52,7 +52,7 @@ async fn answered_with(
 async fn no_response_of_a_server_makes_a_caller_panic() {
     const STATUS: [(&str, &str); 2] = [("grpc-status", "9"), ("grpc-status-details-bin", "!!!")];
     for (headers, trailers) in [(&STATUS[..], &[][..]), (&[][..], &STATUS[..])] {
-        let error = answered_with(200, headers, trailers).await;
+        let error = responding_with(200, headers, trailers).await;
         assert!(matches!(error, CallError::Interrupted(_)), "{error:?}");
     }
     for trailers in [
@@ -61,9 +61,9 @@ async fn no_response_of_a_server_makes_a_caller_panic() {
         &[("grpc-message", "%ff")],
         &[],
     ] {
-        let error = answered_with(200, &[], trailers).await;
+        let error = responding_with(200, &[], trailers).await;
         assert!(matches!(error, CallError::Interrupted(_)), "{error:?}");
     }
-    let error = answered_with(404, &[], &[]).await;
+    let error = responding_with(404, &[], &[]).await;
     assert!(matches!(error, CallError::Malformed(_)), "{error:?}");
 }

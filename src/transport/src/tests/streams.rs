@@ -7,9 +7,9 @@ use bytes::Bytes;
 use futures::channel::mpsc;
 use futures::{FutureExt, SinkExt, StreamExt, TryStreamExt, future, stream};
 use proto::quoratepb::{SnapshotChunk, SnapshotData, snapshot_chunk};
+use testkit::{TIMEOUT, with_frozen_clock};
 use tokio::time::{Instant, timeout};
 
-use super::LONG;
 use super::fake::{Fake, appended, entry, taken};
 use super::served::Served;
 use crate::CallError;
@@ -35,7 +35,7 @@ async fn responses_come_in_the_order_of_the_requests() {
         .boxed();
     let responses = served
         .dial()
-        .append(requests, LONG)
+        .append(requests, TIMEOUT)
         .await
         .expect("a stream");
     let responses: Vec<_> = responses.try_collect().await.expect("answers");
@@ -48,7 +48,7 @@ async fn a_stream_goes_on_as_long_as_its_requests_do() {
     let (mut sender, requests) = mpsc::channel(1);
     let mut responses = served
         .dial()
-        .append(requests.boxed(), LONG)
+        .append(requests.boxed(), TIMEOUT)
         .await
         .expect("a stream");
     for index in 0..100 {
@@ -63,9 +63,7 @@ async fn a_stream_goes_on_as_long_as_its_requests_do() {
 async fn a_stream_without_requests_is_not_idle() {
     let served = Served::start(Arc::default()).await;
     let (mut sender, requests) = mpsc::channel(1);
-    let mut responses = served
-        .dial()
-        .append(requests.boxed(), IDLE)
+    let mut responses = with_frozen_clock(served.dial().append(requests.boxed(), IDLE))
         .await
         .expect("a stream");
     assert!(
@@ -73,14 +71,17 @@ async fn a_stream_without_requests_is_not_idle() {
         "nothing was asked"
     );
     sender.send(entry(1, "x")).await.expect("it listens");
-    assert_eq!(responses.next().await, Some(Ok(appended(1))));
+    assert_eq!(
+        with_frozen_clock(responses.next()).await,
+        Some(Ok(appended(1)))
+    );
 }
 
 #[tokio::test]
-async fn a_stream_without_answers_times_out_and_the_next_takes_another_connection() {
+async fn a_stream_without_responses_times_out_and_the_next_takes_another_connection() {
     let silent = Fake {
         on_append: Box::new(|requests| {
-            let answer_the_first = |(index, request): (usize, _)| {
+            let respond_to_first = |(index, request): (usize, _)| {
                 drop(request);
                 if index == 0 {
                     future::ready(Ok(appended(0))).boxed()
@@ -88,7 +89,7 @@ async fn a_stream_without_answers_times_out_and_the_next_takes_another_connectio
                     future::pending().boxed()
                 }
             };
-            requests.enumerate().then(answer_the_first).boxed()
+            requests.enumerate().then(respond_to_first).boxed()
         }),
         ..Fake::default()
     };
@@ -99,8 +100,13 @@ async fn a_stream_without_answers_times_out_and_the_next_takes_another_connectio
             .chain(stream::pending())
             .boxed();
         let begun = Instant::now();
-        let mut responses = peer.append(requests, IDLE).await.expect("a stream");
-        assert_eq!(responses.next().await, Some(Ok(appended(0))));
+        let mut responses = with_frozen_clock(peer.append(requests, IDLE))
+            .await
+            .expect("a stream");
+        assert_eq!(
+            with_frozen_clock(responses.next()).await,
+            Some(Ok(appended(0)))
+        );
         assert_eq!(responses.next().await, Some(Err(CallError::Timeout)));
         assert!(begun.elapsed() >= IDLE);
         assert_eq!(responses.next().await, None);
@@ -124,14 +130,17 @@ async fn unread_bulk_does_not_delay_heartbeats() {
     let served = Served::start(Arc::new(unread)).await;
     let peer = served.dial();
     let (sender, requests) = mpsc::channel(0);
-    let mut responses = peer.append(requests.boxed(), LONG).await.expect("a stream");
+    let mut responses = peer
+        .append(requests.boxed(), TIMEOUT)
+        .await
+        .expect("a stream");
     let flood = stream::iter(0..1000)
         .map(|index| Ok(entry(index, vec![1; 1024 * 1024])))
         .forward(sender);
     let heartbeats = async {
         for index in 0..50 {
             assert_eq!(
-                peer.heartbeat(entry(index, "x"), LONG).await,
+                peer.heartbeat(entry(index, "x"), TIMEOUT).await,
                 Ok(appended(index))
             );
         }
@@ -139,7 +148,7 @@ async fn unread_bulk_does_not_delay_heartbeats() {
     tokio::select! {
         () = heartbeats => {}
         _ = flood => panic!("the bulk is never read"),
-        response = responses.next() => panic!("an answer that was never sent: {response:?}"),
+        response = responses.next() => panic!("a response that was never sent: {response:?}"),
     }
 }
 
@@ -166,7 +175,7 @@ async fn a_slow_reader_of_a_snapshot_slows_its_sender() {
         counted.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         piece(1024 * 1024)
     });
-    let answer = tokio::spawn(served.dial().snapshot(chunks.boxed(), LONG));
+    let response = tokio::spawn(served.dial().snapshot(chunks.boxed(), TIMEOUT));
     let mut permit = permit;
     for read in 0..PIECES {
         permit.send(()).await.expect("it reads");
@@ -176,7 +185,7 @@ async fn a_slow_reader_of_a_snapshot_slows_its_sender() {
         assert!(ahead < 16, "{ahead} MiB were sent ahead of the reader");
     }
     drop(permit);
-    assert_eq!(answer.await.expect("no panic"), Ok(taken(PIECES as u64)));
+    assert_eq!(response.await.expect("no panic"), Ok(taken(PIECES as u64)));
 }
 
 #[tokio::test]
@@ -204,12 +213,12 @@ async fn a_snapshot_that_is_not_taken_times_out() {
 async fn a_slow_source_of_a_snapshot_is_waited_for() {
     let served = Served::start(Arc::default()).await;
     let (mut sender, chunks) = mpsc::channel(0);
-    let mut answer = served.dial().snapshot(chunks.boxed(), IDLE);
+    let mut response = served.dial().snapshot(chunks.boxed(), IDLE);
     assert!(
-        timeout(IDLE * 2, &mut answer).await.is_err(),
+        timeout(IDLE * 2, &mut response).await.is_err(),
         "the source has nothing yet"
     );
     let send = async move { sender.send(piece(1)).await.expect("it listens") };
-    let (answer, ()) = tokio::join!(answer, send);
-    assert_eq!(answer, Ok(taken(1)));
+    let (response, ()) = with_frozen_clock(future::join(response, send)).await;
+    assert_eq!(response, Ok(taken(1)));
 }

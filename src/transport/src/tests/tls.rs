@@ -4,19 +4,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
-use tempfile::TempDir;
+use testkit::{Ca, TIMEOUT};
 use tls::{Policy, Trust};
 use tokio::sync::oneshot;
 
-use super::LONG;
 use super::fake::{Fake, appended, entry};
 use super::served::always;
 use crate::{CallError, Dialer, Listener, Network, Peer, SetupError, Tls};
 
 /// Folder with an authority, and with a certificate from it for a member on the loopback.
 struct Files {
-    folder: TempDir,
+    ca: Ca,
 }
 
 impl Files {
@@ -25,31 +23,22 @@ impl Files {
     }
 
     fn for_name(name: &str) -> Self {
-        let folder = TempDir::new().expect("a folder");
-        let mut params = CertificateParams::new(Vec::new()).expect("no names");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let authority_key = KeyPair::generate().expect("a key");
-        let authority = params.self_signed(&authority_key).expect("an authority");
-        fs::write(folder.path().join("ca.pem"), authority.pem()).expect("written");
-        let issuer = Issuer::new(params, authority_key);
-        let key = KeyPair::generate().expect("a key");
-        let params = CertificateParams::new(vec![name.to_owned()]).expect("a name");
-        let certificate = params.signed_by(&key, &issuer).expect("a certificate");
-        fs::write(folder.path().join("cert.pem"), certificate.pem()).expect("written");
-        fs::write(folder.path().join("key.pem"), key.serialize_pem()).expect("written");
-        Self { folder }
+        let ca = Ca::generate();
+        ca.sign_for_host("member", name);
+        Self { ca }
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.ca.path(name)
     }
 
     fn tls(&self) -> Tls {
-        let [cert, key, trusted_ca] = ["cert.pem", "key.pem", "ca.pem"].map(|name| self.path(name));
+        let [cert, key, trusted_ca] =
+            ["member.pem", "member.key", "ca.pem"].map(|name| self.path(name));
         Tls {
             cert,
             key,
-            trust: Trust::Authorities(trusted_ca),
+            trust: Trust::CaCertificates(trusted_ca),
             crl: None,
             allowed: Vec::new(),
             policy: Policy::default(),
@@ -77,23 +66,23 @@ fn dial(tls: &Tls, url: &str) -> Arc<dyn Peer> {
 }
 
 #[tokio::test]
-async fn members_of_one_authority_speak() {
+async fn members_of_one_ca_speak() {
     let files = Files::new();
     let (url, _stop) = serve(&files.tls()).await;
     assert_eq!(
         dial(&files.tls(), &url)
-            .heartbeat(entry(5, vec![1; 1 << 20]), LONG)
+            .heartbeat(entry(5, vec![1; 1 << 20]), TIMEOUT)
             .await,
         Ok(appended(5))
     );
 }
 
 #[tokio::test]
-async fn a_server_of_another_authority_is_not_reached() {
+async fn a_server_of_another_ca_is_not_reached() {
     let ours = Files::new();
     let other = Files::new();
     let (url, _stop) = serve(&other.tls()).await;
-    let error = dial(&ours.tls(), &url).probe(LONG).await;
+    let error = dial(&ours.tls(), &url).probe(TIMEOUT).await;
     assert!(
         matches!(&error, Err(CallError::Unreachable(reason)) if reason.contains("certificate")),
         "{error:?}"
@@ -104,7 +93,7 @@ async fn a_server_of_another_authority_is_not_reached() {
 async fn a_server_with_another_name_is_not_reached() {
     let files = Files::for_name("127.0.0.2");
     let (url, _stop) = serve(&files.tls()).await;
-    let error = dial(&files.tls(), &url).probe(LONG).await;
+    let error = dial(&files.tls(), &url).probe(TIMEOUT).await;
     assert!(
         matches!(&error, Err(CallError::Unreachable(reason)) if reason.contains("certificate")),
         "{error:?}"
@@ -112,16 +101,16 @@ async fn a_server_with_another_name_is_not_reached() {
 }
 
 #[tokio::test]
-async fn a_caller_of_another_authority_is_served_only_where_none_is_asked_for() {
+async fn a_caller_of_another_ca_is_served_only_where_none_is_asked_for() {
     let ours = Files::new();
     let other = Files::new();
-    let stranger = Tls {
-        trust: Trust::Authorities(ours.path("ca.pem")),
+    let outsider = Tls {
+        trust: Trust::CaCertificates(ours.path("ca.pem")),
         ..other.tls()
     };
     let (url, _stop) = serve(&ours.tls()).await;
-    dial(&stranger, &url)
-        .probe(LONG)
+    dial(&outsider, &url)
+        .probe(TIMEOUT)
         .await
         .expect_err("a stranger");
     let (url, _stop) = serve(&Tls {
@@ -129,8 +118,8 @@ async fn a_caller_of_another_authority_is_served_only_where_none_is_asked_for() 
         ..ours.tls()
     })
     .await;
-    dial(&stranger, &url)
-        .probe(LONG)
+    dial(&outsider, &url)
+        .probe(TIMEOUT)
         .await
         .expect("no certificate is needed");
 }
@@ -141,10 +130,10 @@ async fn plain_callers_get_nothing_from_a_tls_port_and_the_other_way_round() {
     let (url, _stop) = serve(&files.tls()).await;
     Network::default()
         .dial(&[url.replace("https", "http")])
-        .probe(LONG)
+        .probe(TIMEOUT)
         .await
         .expect_err("plain");
-    let error = Network::default().dial(&[url]).probe(LONG).await;
+    let error = Network::default().dial(&[url]).probe(TIMEOUT).await;
     assert!(
         matches!(&error, Err(CallError::Unreachable(reason)) if reason.contains("https://")),
         "{error:?}"
@@ -164,7 +153,7 @@ async fn members_connect_through_unix_sockets_also_after_a_restart() {
         let caller = dial(&files.tls(), &url);
         tokio::select! {
             () = listener.serve(always(Arc::new(Fake::default())), std::future::pending()) => unreachable!("it never stops"),
-            answer = caller.probe(LONG) => drop(answer.expect(scheme)),
+            response = caller.probe(TIMEOUT) => drop(response.expect(scheme)),
         }
     }
 }
@@ -179,7 +168,7 @@ async fn members_with_self_signed_certificates_connect() {
     };
     let (url, _stop) = serve(&trusting(&other)).await;
     dial(&trusting(&ours), &url)
-        .probe(LONG)
+        .probe(TIMEOUT)
         .await
         .expect("every server is trusted");
 }
@@ -214,13 +203,13 @@ fn the_file_to_blame_is_named() {
         );
         blamed(
             &Tls {
-                trust: Trust::Authorities(path.clone()),
+                trust: Trust::CaCertificates(path.clone()),
                 ..files.tls()
             },
             &path,
         );
     }
-    let key = other.path("key.pem");
+    let key = other.path("member.key");
     blamed(
         &Tls {
             key: key.clone(),

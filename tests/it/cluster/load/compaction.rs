@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use proto::etcdserverpb::CompactionRequest;
 use proto::etcdserverpb::kv_client::KvClient;
 
-use super::super::client::{Client, Habit, TIMEOUT};
+use super::super::client::{Client, Failover, TIMEOUT};
 use super::{Recorded, Shared};
 
 /// Number of revisions that are kept before the slowest watcher.
@@ -15,7 +15,7 @@ const KEEP: i64 = 20;
 const EVERY_MS: u64 = 300;
 
 pub(super) async fn compact(shared: Arc<Shared>) -> Recorded {
-    let mut client = Client::new(&shared.urls, 0, Habit::Roams, shared.clock);
+    let mut client = Client::new(&shared.urls, 0, Failover::NextMember, shared.clock);
     while !shared.is_over() {
         shared.pause(EVERY_MS).await;
         let reached = shared
@@ -33,7 +33,7 @@ pub(super) async fn compact(shared: Arc<Shared>) -> Recorded {
                 physical: false,
             });
             if !matches!(tokio::time::timeout(TIMEOUT, compacted).await, Ok(Ok(_))) {
-                client.turn_away();
+                client.fail_over();
             }
         }
     }

@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest};
+use testkit::Rng;
+use testkit::checker::history::{Instant, LeaseCall, LeaseOutcome, LeaseRecord, Op, Request};
 use tonic::{Code, Status};
 
-use crate::checker::history::{Instant, LeaseCall, LeaseOutcome, LeaseRecord, Op, Request};
-use crate::rng::Rng;
-
-use super::super::client::{Client, Habit, TIMEOUT};
+use super::super::client::{Client, Failover, TIMEOUT};
 use super::{Recorded, Shared};
 
 /// The requested TTL; a member may raise it.
@@ -26,8 +25,8 @@ struct Holder {
 }
 
 pub(super) async fn hold(shared: Arc<Shared>, number: usize, seed: u64) -> Recorded {
-    let mut rng = Rng(seed.wrapping_add(100 + number as u64));
-    let client = Client::new(&shared.urls, number, Habit::Roams, shared.clock);
+    let mut rng = Rng::new(seed.wrapping_add(100 + number as u64));
+    let client = Client::new(&shared.urls, number, Failover::NextMember, shared.clock);
     let mut holder = Holder {
         shared: shared.clone(),
         client,
@@ -48,7 +47,7 @@ impl Holder {
     /// Grants and renews one lease, until it is revoked or left to expire.
     async fn live(&mut self, lease: i64, rng: &mut Rng) {
         if !matches!(
-            self.ask(lease, LeaseCall::Grant).await,
+            self.send_request(lease, LeaseCall::Grant).await,
             LeaseOutcome::Alive(_)
         ) {
             return self.shared.pause(50).await;
@@ -58,32 +57,32 @@ impl Holder {
             let value = self.shared.value();
             let record = self
                 .client
-                .ask(Request::one(Op::Put { key, value, lease }))
+                .send_request(Request::one(Op::Put { key, value, lease }))
                 .await;
             self.recorded.records.push(record);
         }
         for _ in 0..rng.below(6) {
             self.shared.pause(300 + rng.below(400)).await;
-            if self.ask(lease, LeaseCall::KeepAlive).await == LeaseOutcome::Gone
+            if self.send_request(lease, LeaseCall::KeepAlive).await == LeaseOutcome::Gone
                 || self.shared.is_over()
             {
                 return;
             }
         }
         if rng.below(2) == 0 {
-            self.ask(lease, LeaseCall::Revoke).await;
+            self.send_request(lease, LeaseCall::Revoke).await;
         }
     }
 
     /// Sends a request about a lease, and records the outcome.
-    async fn ask(&mut self, lease: i64, call: LeaseCall) -> LeaseOutcome {
+    async fn send_request(&mut self, lease: i64, call: LeaseCall) -> LeaseOutcome {
         let called = self.shared.clock.now();
-        let answered = tokio::time::timeout(TIMEOUT, self.send(lease, call)).await;
-        let outcome = match answered {
+        let responded = tokio::time::timeout(TIMEOUT, self.send(lease, call)).await;
+        let outcome = match responded {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(status)) if status.code() == Code::NotFound => LeaseOutcome::Gone,
             Ok(Err(_)) | Err(_) => {
-                self.client.turn_away();
+                self.client.fail_over();
                 LeaseOutcome::Unknown
             }
         };
@@ -113,8 +112,8 @@ impl Holder {
             }
             LeaseCall::KeepAlive => {
                 let once = tokio_stream::once(LeaseKeepAliveRequest { id: lease });
-                let mut answers = leases.lease_keep_alive(once).await?.into_inner();
-                answers
+                let mut responses = leases.lease_keep_alive(once).await?.into_inner();
+                responses
                     .message()
                     .await?
                     .ok_or_else(|| Status::unavailable("the stream has ended"))?

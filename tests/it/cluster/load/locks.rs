@@ -5,10 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::checker::history::{Hold, Instant, Op, Request, Revision, Test};
-use crate::rng::Rng;
+use testkit::Rng;
+use testkit::checker::history::{Hold, Instant, Op, Request, Revision, Test};
 
-use super::super::client::{Client, Habit};
+use super::super::client::{Client, Failover};
 use super::super::http::{self, Reply};
 use super::{Recorded, Shared};
 
@@ -44,7 +44,7 @@ fn claim_body(lock: &str) -> &'static str {
     if lock == ELECTION {
         r#"{"wait":"500ms"}"#
     } else {
-        r#"{"wait":"500ms","keep_place":true}"#
+        r#"{"wait":"500ms","keep_position":true}"#
     }
 }
 
@@ -73,9 +73,9 @@ struct Session {
     until: Instant,
 }
 
-pub(super) async fn take_turns(shared: Arc<Shared>, number: usize, seed: u64) -> Recorded {
-    let rng = Rng(seed.wrapping_add(200 + number as u64));
-    let client = Client::new(&shared.urls, number, Habit::Roams, shared.clock);
+pub(super) async fn contend(shared: Arc<Shared>, number: usize, seed: u64) -> Recorded {
+    let rng = Rng::new(seed.wrapping_add(200 + number as u64));
+    let client = Client::new(&shared.urls, number, Failover::NextMember, shared.clock);
     let mut locker = Locker {
         shared: shared.clone(),
         client,
@@ -83,7 +83,7 @@ pub(super) async fn take_turns(shared: Arc<Shared>, number: usize, seed: u64) ->
         rng,
     };
     while !shared.is_over() {
-        if locker.turn().await.is_none() {
+        if locker.lock_once().await.is_none() {
             shared.pause(50).await;
         }
     }
@@ -92,15 +92,15 @@ pub(super) async fn take_turns(shared: Arc<Shared>, number: usize, seed: u64) ->
 
 impl Locker {
     /// Opens a session and takes one lock with it. Returns none if it did not get the lock.
-    async fn turn(&mut self) -> Option<()> {
+    async fn lock_once(&mut self) -> Option<()> {
         let mut session = self.open().await?;
-        let lock = *self.rng.pick(&GUARDED);
+        let lock = self.rng.pick(&GUARDED);
         let path = path_of(lock, &session.id);
         let (token, revision) = self.acquire(&path, claim_body(lock), &mut session).await?;
         let from = self.shared.clock.now();
         if session.until <= from {
-            // The answer came after the session's deadline, so another client may hold the lock by
-            // now.
+            // The response came after the session's deadline, so another client may hold the lock
+            // by now.
             return None;
         }
         self.write_guarded(lock, &session.id, token).await;
@@ -138,7 +138,7 @@ impl Locker {
     }
 
     /// Waits in the queue until the session holds the lock. Returns the token and the revision of
-    /// the answer.
+    /// the response.
     async fn acquire(
         &mut self,
         path: &str,
@@ -183,7 +183,7 @@ impl Locker {
                     lease: 0,
                 })
             };
-            let record = self.client.ask(request).await;
+            let record = self.client.send_request(request).await;
             self.recorded.records.push(record);
             self.shared.pause(self.rng.below(30)).await;
         }
@@ -191,7 +191,7 @@ impl Locker {
 
     /// Releases the lock at the first member that answers. Returns the time of the first attempt.
     async fn release(&mut self, path: &str, token: Revision) -> Instant {
-        let asked = self.shared.clock.now();
+        let request = self.shared.clock.now();
         for _ in 0..self.shared.urls.len() {
             if self
                 .call("DELETE", path, &format!("If-Match: \"{token}\"\r\n"), "")
@@ -201,19 +201,19 @@ impl Locker {
                 break;
             }
         }
-        asked
+        request
     }
 
     /// Sends a REST request to the member in use. Returns none if the member did not answer or
     /// could not execute the request.
     async fn call(&mut self, method: &str, path: &str, headers: &str, body: &str) -> Option<Reply> {
         let base = &self.shared.urls[self.client.member()];
-        let answered =
+        let responded =
             tokio::time::timeout(TIMEOUT, http::request(base, method, path, headers, body)).await;
-        match answered {
+        match responded {
             Ok(Ok(reply)) if reply.status < 500 && reply.status != 429 => Some(reply),
             Ok(Ok(_) | Err(_)) | Err(_) => {
-                self.client.turn_away();
+                self.client.fail_over();
                 None
             }
         }

@@ -11,14 +11,13 @@ mod writers;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
+use testkit::checker::history::{
+    History, Hold, Instant, LeaseRecord, Outcome, Record, Request, Revision, WatchRecord,
+};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::checker::history::{
-    History, Hold, Instant, LeaseRecord, Outcome, Record, Request, Revision, WatchRecord,
-};
-
-use super::client::{Client, Clock, Habit};
+use super::client::{Client, Clock, Failover};
 use super::program::Program;
 
 /// Number of writers. Half of them always use the same member.
@@ -41,7 +40,7 @@ pub(super) struct Shared {
     /// Numbers for unique values.
     serial: AtomicU64,
     /// Answered writes of the probes so far.
-    answered: watch::Sender<u64>,
+    completed: watch::Sender<u64>,
     /// The last revision of each watcher.
     reached: Vec<AtomicI64>,
     /// The highest revision in a request for a compaction.
@@ -94,7 +93,7 @@ impl Load {
             urls,
             clock: Clock::new(),
             serial: AtomicU64::new(0),
-            answered: watch::Sender::new(0),
+            completed: watch::Sender::new(0),
             reached: (0..2 * WATCHERS).map(|_| AtomicI64::new(0)).collect(),
             compacted: AtomicI64::new(0),
             over: watch::Sender::new(false),
@@ -103,12 +102,12 @@ impl Load {
         let mut clients = JoinSet::new();
         let mut watchers = JoinSet::new();
         for number in 0..WRITERS {
-            let habit = if number % 2 == 0 {
-                Habit::Stays
+            let failover = if number % 2 == 0 {
+                Failover::Stays
             } else {
-                Habit::Roams
+                Failover::NextMember
             };
-            clients.spawn(writers::write(shared.clone(), number, habit, seed));
+            clients.spawn(writers::write(shared.clone(), number, failover, seed));
         }
         for number in 0..WATCHERS {
             watchers.spawn(watchers::watch(shared.clone(), number, ""));
@@ -123,10 +122,10 @@ impl Load {
         }
         if Program::chosen() == Program::Quorate {
             for number in 0..LOCKERS {
-                clients.spawn(locks::take_turns(shared.clone(), number, seed));
+                clients.spawn(locks::contend(shared.clone(), number, seed));
             }
         }
-        clients.spawn(retries::insist(shared.clone()));
+        clients.spawn(retries::retry_writes(shared.clone()));
         clients.spawn(probes::probe(shared.clone()));
         clients.spawn(compaction::compact(shared.clone()));
         Self {
@@ -144,10 +143,10 @@ impl Load {
 
     /// Waits until the cluster has answered so many more probes.
     pub(crate) async fn progress(&self, writes: u64) {
-        let mut answered = self.shared.answered.subscribe();
-        let enough = *answered.borrow() + writes;
-        answered
-            .wait_for(|answered| *answered >= enough)
+        let mut responded = self.shared.completed.subscribe();
+        let enough = *responded.borrow() + writes;
+        responded
+            .wait_for(|responded| *responded >= enough)
             .await
             .expect("the sender is ours");
     }
@@ -193,14 +192,19 @@ impl Load {
 
     /// Writes keys that every watcher receives. Returns the revision.
     async fn write_end(&self, history: &mut History) -> Revision {
-        let mut client = Client::new(&self.shared.urls, 0, Habit::Roams, self.shared.clock);
+        let mut client = Client::new(
+            &self.shared.urls,
+            0,
+            Failover::NextMember,
+            self.shared.clock,
+        );
         loop {
             let put = |key: &str| writers::put(key, self.shared.value());
             let mut request = Request::one(put("end"));
             request.then.push(put(&format!("{WATCHED_PREFIX}-end")));
-            let record = client.ask(request).await;
+            let record = client.send_request(request).await;
             let revision = match &record.outcome {
-                Outcome::Answered(answer) => Some(answer.revision),
+                Outcome::Completed(response) => Some(response.revision),
                 Outcome::Refused | Outcome::Unknown => None,
             };
             history.records.push(record);

@@ -4,11 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use testkit::checker::history::{Outcome, Record, Request};
 use tokio::task::JoinSet;
 
-use crate::checker::history::{Outcome, Record, Request};
-
-use super::super::client::{Client, Habit};
+use super::super::client::{Client, Failover};
 use super::writers::put;
 use super::{Recorded, Shared};
 
@@ -27,7 +26,7 @@ const FLOOD_KEYS: u64 = 500;
 const LARGE_VALUES: u64 = 16;
 const LARGE_BYTES: usize = 512 * 1024;
 
-/// Largest number of concurrent probes. Above it, the next probe waits for an answer.
+/// Largest number of concurrent probes. Above it, the next probe waits for a response.
 const IN_FLIGHT_MAX: usize = 400;
 
 pub(super) async fn probe(shared: Arc<Shared>) -> Recorded {
@@ -37,7 +36,7 @@ pub(super) async fn probe(shared: Arc<Shared>) -> Recorded {
         clients.push(Client::new(
             &shared.urls,
             number,
-            Habit::Stays,
+            Failover::Stays,
             shared.clock,
         ));
     }
@@ -50,11 +49,11 @@ pub(super) async fn probe(shared: Arc<Shared>) -> Recorded {
         }
         let mut client = clients[count % clients.len()].clone();
         let request = Request::one(put(&format!("{PREFIX}{count}"), shared.value()));
-        let answered = shared.clone();
+        let responded = shared.clone();
         probes.spawn(async move {
-            let record = client.ask(request).await;
-            if matches!(record.outcome, Outcome::Answered(_)) {
-                answered.answered.send_modify(|count| *count += 1);
+            let record = client.send_request(request).await;
+            if matches!(record.outcome, Outcome::Completed(_)) {
+                responded.completed.send_modify(|count| *count += 1);
             }
             record
         });
@@ -78,14 +77,18 @@ pub(super) async fn flood(shared: &Arc<Shared>, writes: u64) -> Vec<Record> {
     for number in 0..FLOOD_WIDTH {
         let shared = shared.clone();
         let at = usize::try_from(number).expect("a small number");
-        let mut client = Client::new(&shared.urls, at, Habit::Roams, shared.clock);
+        let mut client = Client::new(&shared.urls, at, Failover::NextMember, shared.clock);
         writers.spawn(async move {
             let mut records = Vec::new();
             for count in
                 (number..writes).step_by(usize::try_from(FLOOD_WIDTH).expect("a small number"))
             {
                 let key = format!("flood/{}", count % FLOOD_KEYS);
-                records.push(client.ask(Request::one(put(&key, shared.value()))).await);
+                records.push(
+                    client
+                        .send_request(Request::one(put(&key, shared.value())))
+                        .await,
+                );
             }
             records
         });
@@ -95,13 +98,13 @@ pub(super) async fn flood(shared: &Arc<Shared>, writes: u64) -> Vec<Record> {
 
 /// Writes some large values, one after the other.
 pub(super) async fn flood_large(shared: &Arc<Shared>) -> Vec<Record> {
-    let mut client = Client::new(&shared.urls, 0, Habit::Roams, shared.clock);
+    let mut client = Client::new(&shared.urls, 0, Failover::NextMember, shared.clock);
     let mut records = Vec::new();
     for count in 0..LARGE_VALUES {
         let value = shared.value() + &"-".repeat(LARGE_BYTES);
         records.push(
             client
-                .ask(Request::one(put(&format!("large/{count}"), value)))
+                .send_request(Request::one(put(&format!("large/{count}"), value)))
                 .await,
         );
     }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::checker::history::{History, Instant, Op, Outcome, Request};
+use testkit::checker::history::{History, Instant, Op, Outcome, Request};
 
-use super::super::client::{Client, Habit};
+use super::super::client::{Client, Failover};
 use super::writers::put;
 use super::{Recorded, Shared};
 
@@ -17,8 +17,8 @@ const PREFIX: &str = "patient/";
 /// Milliseconds between writes, and between attempts.
 const PAUSE_MS: u64 = 20;
 
-pub(super) async fn insist(shared: Arc<Shared>) -> Recorded {
-    let mut client = Client::new(&shared.urls, 0, Habit::Roams, shared.clock);
+pub(super) async fn retry_writes(shared: Arc<Shared>) -> Recorded {
+    let mut client = Client::new(&shared.urls, 0, Failover::NextMember, shared.clock);
     let mut recorded = Recorded::default();
     for write in 0.. {
         for attempt in 0.. {
@@ -26,11 +26,13 @@ pub(super) async fn insist(shared: Arc<Shared>) -> Recorded {
                 return recorded;
             }
             let key = format!("{PREFIX}{write}/{attempt}");
-            let record = client.ask(Request::one(put(&key, shared.value()))).await;
-            let answered = matches!(record.outcome, Outcome::Answered(_));
+            let record = client
+                .send_request(Request::one(put(&key, shared.value())))
+                .await;
+            let responded = matches!(record.outcome, Outcome::Completed(_));
             recorded.records.push(record);
             shared.pause(PAUSE_MS).await;
-            if answered {
+            if responded {
                 break;
             }
         }
@@ -38,7 +40,7 @@ pub(super) async fn insist(shared: Arc<Shared>) -> Recorded {
     recorded
 }
 
-/// Returns the longest time from the first attempt of a write to its answer.
+/// Returns the longest time from the first attempt of a write to its response.
 pub(crate) fn longest(history: &History) -> Duration {
     let mut times: BTreeMap<&str, (Instant, Instant)> = BTreeMap::new();
     for record in &history.records {

@@ -10,13 +10,12 @@ use proto::etcdserverpb::{
     WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
     watch_request::RequestUnion,
 };
+use testkit::checker::history::{Delivery, Revision, WatchRecord};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use crate::checker::history::{Delivery, Revision, WatchRecord};
-
-use super::super::client::{Client, Habit};
+use super::super::client::{Client, Failover};
 use super::super::convert::{event, prefix_end, prefix_start};
 use super::super::program::Program;
 use super::{Recorded, Shared};
@@ -28,7 +27,7 @@ const SILENCE: Duration = Duration::from_millis(1500);
 /// Interval between requests for progress.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
-/// Watch id of the answers to requests for progress.
+/// Watch id of the responses to requests for progress.
 const PROGRESS_ID: i64 = -1;
 
 /// A watcher, its history, and its connection.
@@ -40,7 +39,7 @@ struct Watcher {
 }
 
 pub(super) async fn watch(shared: Arc<Shared>, number: usize, prefix: &str) -> Recorded {
-    let mut client = Client::new(&shared.urls, number, Habit::Roams, shared.clock);
+    let mut client = Client::new(&shared.urls, number, Failover::NextMember, shared.clock);
     let record = WatchRecord {
         name: format!("watcher {number}"),
         prefix: prefix.to_owned(),
@@ -57,7 +56,7 @@ pub(super) async fn watch(shared: Arc<Shared>, number: usize, prefix: &str) -> R
         if let Some((requests, stream)) = watcher.open(&client).await {
             watcher.follow(&requests, stream, client.member()).await;
         }
-        client.turn_away();
+        client.fail_over();
         // Without this pause, a member that refuses at once would get too many requests.
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -103,8 +102,8 @@ impl Watcher {
         member: usize,
     ) {
         let mut ticks = tokio::time::interval(PROGRESS_EVERY);
-        let mut silent_since = tokio::time::Instant::now();
-        while !self.is_done() && silent_since.elapsed() < SILENCE {
+        let mut unreachable_since = tokio::time::Instant::now();
+        while !self.is_done() && unreachable_since.elapsed() < SILENCE {
             let message = tokio::select! {
                 message = stream.message() => message,
                 _ = ticks.tick() => {
@@ -130,7 +129,7 @@ impl Watcher {
                 return;
             }
             if self.take(response) {
-                silent_since = tokio::time::Instant::now();
+                unreachable_since = tokio::time::Instant::now();
             }
         }
     }

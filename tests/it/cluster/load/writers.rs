@@ -3,10 +3,12 @@
 
 use std::sync::Arc;
 
-use crate::checker::history::{Answer, Consistency, Done, KeyValue, Op, Outcome, Request, Test};
-use crate::rng::Rng;
+use testkit::Rng;
+use testkit::checker::history::{
+    Consistency, Done, KeyValue, Op, Outcome, Request, Response, Test,
+};
 
-use super::super::client::{Client, Habit};
+use super::super::client::{Client, Failover};
 use super::{Recorded, Shared};
 
 /// Number of keys in use at a time.
@@ -20,19 +22,24 @@ const VALUES_A_GENERATION: u64 = 400;
 /// for members and clients.
 const PAUSE_MS: u64 = 16;
 
-pub(super) async fn write(shared: Arc<Shared>, number: usize, habit: Habit, seed: u64) -> Recorded {
-    let mut rng = Rng(seed.wrapping_add(number as u64));
-    let mut client = Client::new(&shared.urls, number, habit, shared.clock);
+pub(super) async fn write(
+    shared: Arc<Shared>,
+    number: usize,
+    failover: Failover,
+    seed: u64,
+) -> Recorded {
+    let mut rng = Rng::new(seed.wrapping_add(number as u64));
+    let mut client = Client::new(&shared.urls, number, failover, shared.clock);
     let mut recorded = Recorded::default();
     // The last seen version of a key, for a compare-and-swap.
     let mut seen: Option<KeyValue> = None;
     while !shared.is_over() {
         let request = choose(&shared, &mut rng, seen.as_ref());
-        let record = client.ask(request).await;
-        if let Outcome::Answered(answer) = &record.outcome {
-            seen = found(answer).or(seen);
+        let record = client.send_request(request).await;
+        if let Outcome::Completed(response) = &record.outcome {
+            seen = found(response).or(seen);
         }
-        let failed = !matches!(record.outcome, Outcome::Answered(_));
+        let failed = !matches!(record.outcome, Outcome::Completed(_));
         recorded.records.push(record);
         shared
             .pause(rng.below(PAUSE_MS) + if failed { 50 } else { 0 })
@@ -96,9 +103,9 @@ pub(super) fn put(key: &str, value: String) -> Op {
     }
 }
 
-/// Returns a key from an answer.
-fn found(answer: &Answer) -> Option<KeyValue> {
-    answer.results.iter().find_map(|done| match done {
+/// Returns a key from a response.
+fn found(response: &Response) -> Option<KeyValue> {
+    response.results.iter().find_map(|done| match done {
         Done::Got(kv) => kv.clone(),
         Done::Put(_) | Done::Deleted(_) | Done::Listed(_) => None,
     })

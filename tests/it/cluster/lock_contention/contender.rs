@@ -8,15 +8,15 @@ use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest};
 use proto::v3lockpb::lock_client::LockClient;
 use proto::v3lockpb::{LockRequest, UnlockRequest};
+use testkit::Rng;
+use testkit::checker::history::{Done, Hold, Instant, Op, Outcome, Request, Revision, Test};
 use tokio::time::timeout;
 
-use crate::checker::history::{Done, Hold, Instant, Op, Outcome, Request, Revision, Test};
-use crate::cluster::client::{Client, Habit, TIMEOUT};
+use crate::cluster::client::{Client, Failover, TIMEOUT};
 use crate::cluster::http::{self, Reply};
-use crate::rng::Rng;
 
 use super::program::Holder;
-use super::{CLAIMS, Contest, GUARDED, LOCK, Sort};
+use super::{CLAIMS, ClientKind, Contest, GUARDED, LOCK};
 
 /// TTL of a session. It is short, so that dead sessions do not delay the others for long.
 const TTL_SECONDS: i64 = 3;
@@ -27,13 +27,13 @@ const RENEW_EVERY: Duration = Duration::from_millis(500);
 /// Path of the lock's claims in the REST API.
 const PATH: &str = "/v1/locks/contest/claims";
 
-/// Body of a claim. The claim keeps its place in the queue when the wait ends.
-const WAITS: &str = r#"{"wait":"500ms","keep_place":true}"#;
+/// Body of a claim. The claim keeps its position in the queue when the wait ends.
+const WAITS: &str = r#"{"wait":"500ms","keep_position":true}"#;
 
 /// One client. It takes the lock repeatedly.
 pub(super) struct Contender {
     contest: Arc<Contest>,
-    sort: Sort,
+    sort: ClientKind,
     client: Client,
     rng: Rng,
     /// The session stays the same for several holds. So effects of an earlier request can meet a
@@ -52,19 +52,19 @@ struct Session {
 }
 
 /// The means by which a contender keeps the lock.
-enum Grip {
+enum LockHandle {
     Session,
     Program(Holder),
 }
 
 impl Contender {
-    pub(super) fn new(contest: Arc<Contest>, sort: Sort, number: usize) -> Self {
-        let client = Client::new(&contest.urls, number, Habit::Roams, contest.clock);
+    pub(super) fn new(contest: Arc<Contest>, sort: ClientKind, number: usize) -> Self {
+        let client = Client::new(&contest.urls, number, Failover::NextMember, contest.clock);
         Self {
             contest,
             sort,
             client,
-            rng: Rng(number as u64),
+            rng: Rng::new(number as u64),
             session: None,
         }
     }
@@ -89,14 +89,14 @@ impl Contender {
 
     /// Takes the lock once. Returns none if it did not get the lock.
     async fn hold(&mut self) -> Option<Hold> {
-        let (grip, key) = match self.sort {
-            Sort::Rest => (Grip::Session, self.claim().await?),
-            Sort::V3Lock => (Grip::Session, self.lock().await?),
-            Sort::Etcdctl | Sort::Go => {
+        let (lock_handle, key) = match self.sort {
+            ClientKind::Rest => (LockHandle::Session, self.claim().await?),
+            ClientKind::V3Lock => (LockHandle::Session, self.lock().await?),
+            ClientKind::Etcdctl | ClientKind::Go => {
                 let (holder, key) =
                     Holder::run(self.contest.programs.command(self.sort, &self.contest.urls))
                         .await?;
-                (Grip::Program(holder), key)
+                (LockHandle::Program(holder), key)
             }
         };
         let (from, revision, token) = self.token(&key).await?;
@@ -104,18 +104,20 @@ impl Contender {
         let sort = self.sort;
         let dies = self
             .contest
-            .doomed
-            .send_if_modified(|doomed| doomed.remove(&sort));
-        let until = match (grip, dies) {
+            .victim
+            .send_if_modified(|victim| victim.remove(&sort));
+        let until = match (lock_handle, dies) {
             // These programs do not report how long they assume that they hold. They certainly held
             // until their last successful write.
-            (Grip::Program(holder), false) => {
+            (LockHandle::Program(holder), false) => {
                 holder.release().await;
                 wrote
             }
-            (Grip::Program(_), true) => wrote,
-            (Grip::Session, true) => self.session.take()?.until,
-            (Grip::Session, false) => self.session?.until.min(self.release(&key, token).await),
+            (LockHandle::Program(_), true) => wrote,
+            (LockHandle::Session, true) => self.session.take()?.until,
+            (LockHandle::Session, false) => {
+                self.session?.until.min(self.release(&key, token).await)
+            }
         };
         self.contest.held.send_modify(|held| held.push(sort));
         Some(Hold {
@@ -149,7 +151,7 @@ impl Contender {
     async fn lock(&mut self) -> Option<String> {
         let lease = self.session().await?.lease;
         let mut service = LockClient::new(self.client.channel());
-        let mut asked = Box::pin(async move {
+        let mut request = Box::pin(async move {
             service
                 .lock(LockRequest {
                     name: LOCK.into(),
@@ -158,33 +160,38 @@ impl Contender {
                 .await
         });
         for _ in 0..=self.rng.below(16) {
-            match timeout(RENEW_EVERY, &mut asked).await {
-                Ok(Ok(answer)) => return String::from_utf8(answer.into_inner().key.into()).ok(),
+            match timeout(RENEW_EVERY, &mut request).await {
+                Ok(Ok(response)) => {
+                    return String::from_utf8(response.into_inner().key.into()).ok();
+                }
                 Ok(Err(_)) => {
-                    self.client.turn_away();
+                    self.client.fail_over();
                     return None;
                 }
                 Err(_) => self.renew().await,
             }
             self.session?;
         }
-        self.client.turn_away();
-        tokio::spawn(timeout(Duration::from_millis(self.rng.below(100)), asked));
+        self.client.fail_over();
+        tokio::spawn(timeout(Duration::from_millis(self.rng.below(100)), request));
         None
     }
 
-    /// Reads the claim's token. Returns the time of the request, the revision of the answer, and
+    /// Reads the claim's token. Returns the time of the request, the revision of the response, and
     /// the token. None if the claim does not exist.
     async fn token(&mut self, key: &str) -> Option<(Instant, Revision, Revision)> {
         for _ in &self.contest.clone().urls {
-            let record = self.client.ask(Request::one(Op::Get(key.to_owned()))).await;
-            let Outcome::Answered(answer) = record.outcome else {
+            let record = self
+                .client
+                .send_request(Request::one(Op::Get(key.to_owned())))
+                .await;
+            let Outcome::Completed(response) = record.outcome else {
                 continue;
             };
-            let Some(Done::Got(Some(claim))) = answer.results.into_iter().next() else {
+            let Some(Done::Got(Some(claim))) = response.results.into_iter().next() else {
                 return None;
             };
-            return Some((record.called, answer.revision, claim.create_revision));
+            return Some((record.called, response.revision, claim.create_revision));
         }
         None
     }
@@ -203,10 +210,10 @@ impl Contender {
                 tests: vec![Test::Created(key.to_owned(), token)],
                 ..Request::one(put)
             };
-            let record = self.client.ask(request).await;
+            let record = self.client.send_request(request).await;
             match record.outcome {
-                Outcome::Answered(answer) if answer.passed => wrote = Some(record.called),
-                Outcome::Answered(_) => break,
+                Outcome::Completed(response) if response.passed => wrote = Some(record.called),
+                Outcome::Completed(_) => break,
                 Outcome::Refused | Outcome::Unknown => {}
             }
             tokio::time::sleep(Duration::from_millis(self.rng.below(20))).await;
@@ -216,10 +223,10 @@ impl Contender {
 
     /// Releases the lock. Returns the time of the first attempt.
     async fn release(&mut self, key: &str, token: Revision) -> Instant {
-        let asked = self.contest.clock.now();
+        let request = self.contest.clock.now();
         let name = key.trim_start_matches(CLAIMS);
         for _ in &self.contest.clone().urls {
-            let is_done = if self.sort == Sort::Rest {
+            let is_done = if self.sort == ClientKind::Rest {
                 let only_this = format!("If-Match: \"{token}\"\r\n");
                 self.call("DELETE", &format!("{PATH}/{name}"), &only_this, "")
                     .await
@@ -236,16 +243,16 @@ impl Contender {
                 matches!(unlocked, Ok(Ok(_)))
             };
             if is_done {
-                return asked;
+                return request;
             }
-            self.client.turn_away();
-            if self.sort == Sort::V3Lock {
+            self.client.fail_over();
+            if self.sort == ClientKind::V3Lock {
                 // An unlock request has no token. If it arrives late, it would release a later
                 // claim of this session.
                 self.session = None;
             }
         }
-        asked
+        request
     }
 
     /// Returns the renewed session, or a new one.
@@ -264,7 +271,7 @@ impl Contender {
     }
 
     async fn open(&mut self) -> Option<(i64, Instant)> {
-        if self.sort == Sort::Rest {
+        if self.sort == ClientKind::Rest {
             let ttl = format!(r#"{{"ttl":"{TTL_SECONDS}s"}}"#);
             let opened = self.call("POST", "/v1/sessions", "", &ttl).await?.body;
             let lease = i64::from_str_radix(opened["id"].as_str()?, 16).ok()?;
@@ -288,7 +295,7 @@ impl Contender {
                 ))
             }
             Ok(Err(_)) | Err(_) => {
-                self.client.turn_away();
+                self.client.fail_over();
                 None
             }
         }
@@ -307,9 +314,9 @@ impl Contender {
         self.session = (self.contest.clock.now() < until).then_some(Session { until, ..session });
     }
 
-    /// Renews a lease. Returns whether it still exists, or none without an answer.
+    /// Renews a lease. Returns whether it still exists, or none without a response.
     async fn keep_alive(&mut self, lease: i64) -> Option<bool> {
-        if self.sort == Sort::Rest {
+        if self.sort == ClientKind::Rest {
             return Some(
                 self.call("POST", &format!("/v1/sessions/{lease:x}/keepalive"), "", "")
                     .await?
@@ -319,7 +326,7 @@ impl Contender {
         }
         let mut leases = LeaseClient::new(self.client.channel());
         let once = tokio_stream::once(LeaseKeepAliveRequest { id: lease });
-        let asked = async {
+        let request = async {
             leases
                 .lease_keep_alive(once)
                 .await?
@@ -327,10 +334,10 @@ impl Contender {
                 .message()
                 .await
         };
-        match timeout(TIMEOUT, asked).await {
-            Ok(Ok(Some(answer))) => Some(answer.ttl > 0),
+        match timeout(TIMEOUT, request).await {
+            Ok(Ok(Some(response))) => Some(response.ttl > 0),
             Ok(Ok(None) | Err(_)) | Err(_) => {
-                self.client.turn_away();
+                self.client.fail_over();
                 None
             }
         }
@@ -343,7 +350,7 @@ impl Contender {
         match timeout(TIMEOUT, http::request(base, method, path, headers, body)).await {
             Ok(Ok(reply)) if reply.status < 500 && reply.status != 429 => Some(reply),
             Ok(Ok(_) | Err(_)) | Err(_) => {
-                self.client.turn_away();
+                self.client.fail_over();
                 None
             }
         }

@@ -1,7 +1,7 @@
 //! A client that competes with others for a lock or for leadership. While it holds, it writes the
 //! guarded key. Then it releases its claim.
 //!
-//! Some clients cancel the request before the answer and repeat it, mostly at another member, as
+//! Some clients cancel the request before the response and repeat it, mostly at another member, as
 //! clients over REST do.
 
 use std::time::Duration;
@@ -10,16 +10,16 @@ use bytes::Bytes;
 use model::{Identity, LeaseId};
 use node::{CampaignRequest, Claim, ClaimOutcome, ClaimRequest, Error, Handle, SessionRequest};
 use recipes::ValueMetadata;
+use testkit::checker::history::{Consistency, Hold, Op, Outcome, Request, Test};
 
-use super::{Client, ask};
-use crate::checker::history::{Consistency, Hold, Op, Outcome, Request, Test};
+use super::{Client, send_request};
 use crate::convert::bytes;
-use crate::member::shortest_life;
+use crate::member::shortest_lifetime;
 use crate::trace::trace;
 
 /// Resource that the contenders of a run compete for.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Prize {
+pub(super) enum Resource {
     Lock,
     Leadership,
 }
@@ -30,9 +30,9 @@ const SESSIONS: &str = "session/";
 /// TTL of a session in seconds.
 const TTL: i64 = 2;
 
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);
 
-impl Prize {
+impl Resource {
     /// Prefix of the keys of all claims.
     const fn prefix(self) -> &'static str {
         match self {
@@ -45,12 +45,12 @@ impl Prize {
     async fn claim(self, handle: Handle, session: SessionRequest) -> Result<ClaimOutcome, Error> {
         let prefix = bytes(self.prefix());
         let wait = Duration::from_secs(3);
-        let keep_place = false;
+        let keep_position = false;
         match self {
             Self::Lock => {
                 let request = ClaimRequest {
                     wait,
-                    keep_place,
+                    keep_position,
                     ..ClaimRequest::mutex(prefix, session)
                 };
                 handle.locks().claim(Identity::default(), request).await
@@ -69,7 +69,7 @@ impl Prize {
                     value,
                     about,
                     wait,
-                    keep_place,
+                    keep_position,
                 };
                 handle
                     .elections()
@@ -83,13 +83,13 @@ impl Prize {
 /// Key that only a holder writes.
 const GUARDED: &str = "guarded";
 
-pub(super) async fn run(mut client: Client, prize: Prize) {
+pub(super) async fn run(mut client: Client, resource: Resource) {
     client.recording.guarded(GUARDED);
-    client.recording.unrecorded(prize.prefix());
+    client.recording.unrecorded(resource.prefix());
     client.recording.unrecorded(SESSIONS);
     while !client.is_done() {
-        match claim(&mut client, prize).await {
-            Some(claim) => hold(&mut client, prize, claim).await,
+        match claim(&mut client, resource).await {
+            Some(claim) => hold(&mut client, resource, claim).await,
             None => client.move_on(),
         }
         client.rest(20, 300).await;
@@ -98,11 +98,11 @@ pub(super) async fn run(mut client: Client, prize: Prize) {
 
 /// Waits for the claim. Returns it with the time from which on its session is valid, or none if the
 /// client did not get it.
-async fn claim(client: &mut Client, prize: Prize) -> Option<(Claim, u64)> {
+async fn claim(client: &mut Client, resource: Resource) -> Option<(Claim, u64)> {
     let called = client.now();
     let session = if client.rng.once_in(2) {
         let session = SessionRequest::Existing(open(client).await?);
-        hang_up(client, prize, session.clone()).await;
+        hang_up(client, resource, session.clone()).await;
         session
     } else {
         SessionRequest::New {
@@ -111,10 +111,10 @@ async fn claim(client: &mut Client, prize: Prize) -> Option<(Claim, u64)> {
             record: Bytes::new(),
         }
     };
-    let answer = client.cluster.ask(client.place, PATIENCE, |handle| {
-        prize.claim(handle, session)
+    let response = client.cluster.send_request(client.node, TIMEOUT, |handle| {
+        resource.claim(handle, session)
     });
-    match answer.await.ok()? {
+    match response.await.ok()? {
         ClaimOutcome::Held { claim, .. } => Some((claim, called)),
         ClaimOutcome::Queued { .. }
         | ClaimOutcome::Busy { .. }
@@ -133,7 +133,7 @@ async fn claim(client: &mut Client, prize: Prize) -> Option<(Claim, u64)> {
 async fn open(client: &Client) -> Option<LeaseId> {
     let opened = client
         .cluster
-        .ask(client.place, PATIENCE, |handle| async move {
+        .send_request(client.node, TIMEOUT, |handle| async move {
             handle
                 .sessions()
                 .open(
@@ -149,18 +149,18 @@ async fn open(client: &Client) -> Option<LeaseId> {
 }
 
 /// Sends a request, cancels it after a short time, and changes to any member.
-async fn hang_up(client: &mut Client, prize: Prize, session: SessionRequest) {
-    let patience = Duration::from_millis(client.rng.between(0, 20));
+async fn hang_up(client: &mut Client, resource: Resource, session: SessionRequest) {
+    let timeout = Duration::from_millis(client.rng.between(0, 20));
     trace!(
         client.cluster.trace,
-        "{}>{} hangs up after {patience:?}", client.name, client.place
+        "{}>{} hangs up after {timeout:?}", client.name, client.node
     );
     // The next request shows the outcome of this one.
     drop(
         client
             .cluster
-            .ask(client.place, patience, |handle| {
-                prize.claim(handle, session)
+            .send_request(client.node, timeout, |handle| {
+                resource.claim(handle, session)
             })
             .await,
     );
@@ -169,10 +169,10 @@ async fn hang_up(client: &mut Client, prize: Prize, session: SessionRequest) {
 
 /// Uses the resource. The recorded hold ends when the session may have expired, or when the client
 /// releases its claim.
-async fn hold(client: &mut Client, prize: Prize, (claim, called): (Claim, u64)) {
+async fn hold(client: &mut Client, resource: Resource, (claim, called): (Claim, u64)) {
     let from = client.now();
     // The member opened the session after the call, and it is valid for its TTL from then on.
-    let believed = called + shortest_life(TTL);
+    let held_until = called + shortest_lifetime(TTL);
     let key = String::from_utf8_lossy(&claim.key).into_owned();
     client.rest(0, 300).await;
     let token = claim.token.get();
@@ -186,21 +186,21 @@ async fn hold(client: &mut Client, prize: Prize, (claim, called): (Claim, u64)) 
         otherwise: Vec::new(),
         consistency: Consistency::Linearizable,
     };
-    let written = ask(
+    let written = send_request(
         &client.cluster,
         &client.recording,
         &client.name,
-        client.place,
+        client.node,
         request,
-        PATIENCE,
+        TIMEOUT,
     )
     .await;
-    if !matches!(written, Outcome::Answered(_)) {
+    if !matches!(written, Outcome::Completed(_)) {
         client.move_on();
     }
-    let until = client.now().min(believed);
+    let until = client.now().min(held_until);
     if until > from {
-        let prefix = prize.prefix().to_owned();
+        let prefix = resource.prefix().to_owned();
         let revision = claim.revision.get();
         client.recording.hold(Hold {
             prefix,
@@ -218,7 +218,7 @@ async fn hold(client: &mut Client, prize: Prize, (claim, called): (Claim, u64)) 
 async fn end(client: &mut Client, lease: LeaseId) {
     let revoked = client
         .cluster
-        .ask(client.place, PATIENCE, |handle| async move {
+        .send_request(client.node, TIMEOUT, |handle| async move {
             handle.leases().revoke(Identity::default(), lease).await
         });
     if revoked.await.is_err() {

@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use model::{Identity, LeaseId, Rejection};
+use testkit::checker::history::{LeaseCall, LeaseOutcome, LeaseRecord, Op, Outcome, Request};
 use tokio::time::Instant;
 
-use super::{Client, ask};
-use crate::checker::history::{LeaseCall, LeaseOutcome, LeaseRecord, Op, Outcome, Request};
-use crate::cluster::Unanswered;
-use crate::member::shortest_life;
+use super::{Client, send_request};
+use crate::cluster::NoResponse;
+use crate::member::shortest_lifetime;
 use crate::trace::trace;
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(mut client: Client) {
     let mut nth = 0;
@@ -55,16 +55,16 @@ async fn write(client: &mut Client, id: i64) {
         value: client.value(),
         lease: id,
     });
-    let put = ask(
+    let put = send_request(
         &client.cluster,
         &client.recording,
         &client.name,
-        client.place,
+        client.node,
         request,
-        PATIENCE,
+        TIMEOUT,
     )
     .await;
-    if !matches!(put, Outcome::Answered(_)) {
+    if !matches!(put, Outcome::Completed(_)) {
         client.move_on();
     }
 }
@@ -73,36 +73,39 @@ async fn write(client: &mut Client, id: i64) {
 async fn call(client: &mut Client, id: i64, call: LeaseCall, ttl: i64) -> LeaseOutcome {
     let called = client.now();
     let lease = LeaseId::new(id);
-    let place = client.place;
+    let node = client.node;
     trace!(
         client.cluster.trace,
-        "{}>{place} {call:?} {id:x}", client.name
+        "{}>{node} {call:?} {id:x}", client.name
     );
-    let answered = client.cluster.ask(place, PATIENCE, |handle| async move {
-        match call {
-            LeaseCall::Grant => handle
-                .leases()
-                .grant(Identity::default(), lease, ttl)
-                .await
-                .map(|(.., ttl)| Some(ttl)),
-            LeaseCall::KeepAlive => {
-                handle
+    let responded = client
+        .cluster
+        .send_request(node, TIMEOUT, |handle| async move {
+            match call {
+                LeaseCall::Grant => handle
                     .leases()
-                    .keep_alive_for(&Identity::default(), lease)
+                    .grant(Identity::default(), lease, ttl)
                     .await
+                    .map(|(.., ttl)| Some(ttl)),
+                LeaseCall::KeepAlive => {
+                    handle
+                        .leases()
+                        .keep_alive_for(&Identity::default(), lease)
+                        .await
+                }
+                LeaseCall::Revoke => match handle.leases().revoke(Identity::default(), lease).await
+                {
+                    Ok(_) | Err(node::Error::Rejected(Rejection::LeaseNotFound)) => Ok(None),
+                    Err(error) => Err(error),
+                },
             }
-            LeaseCall::Revoke => match handle.leases().revoke(Identity::default(), lease).await {
-                Ok(_) | Err(node::Error::Rejected(Rejection::LeaseNotFound)) => Ok(None),
-                Err(error) => Err(error),
-            },
-        }
-    });
-    let outcome = match answered.await {
-        Ok(Some(ttl)) => LeaseOutcome::Alive(shortest_life(ttl)),
+        });
+    let outcome = match responded.await {
+        Ok(Some(ttl)) => LeaseOutcome::Alive(shortest_lifetime(ttl)),
         Ok(None) => LeaseOutcome::Gone,
-        Err(Unanswered::Refused(_) | Unanswered::Unknown(_)) => LeaseOutcome::Unknown,
+        Err(NoResponse::Refused(_) | NoResponse::Unknown(_)) => LeaseOutcome::Unknown,
     };
-    trace!(client.cluster.trace, "{place}>{} {outcome:?}", client.name);
+    trace!(client.cluster.trace, "{node}>{} {outcome:?}", client.name);
     client.recording.lease(LeaseRecord {
         called,
         returned: client.now(),

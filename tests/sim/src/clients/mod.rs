@@ -1,5 +1,5 @@
-//! Clients of the cluster. They send requests that the checker understands, and record the answers.
-//! If a member does not answer, they change to another one.
+//! Clients of the cluster. They send requests that the checker understands, and record the
+//! responses. If a member does not answer, they change to another one.
 
 mod contender;
 mod leaseholder;
@@ -9,22 +9,22 @@ mod watcher;
 
 use std::time::Duration;
 
+use testkit::Rng;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
-use crate::network::Place;
+use crate::network::NodeIndex;
 use crate::recording::Recording;
-use crate::rng::Rng;
 
-use contender::Prize;
+use contender::Resource;
 pub(crate) use operator::OperatorTask;
-pub(crate) use requester::ask;
+pub(crate) use requester::send_request;
 pub(crate) use watcher::Watchers;
 
 /// Number of clients of each kind.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Crowd {
+pub(crate) struct ClientCounts {
     pub(crate) requesters: u64,
     pub(crate) leaseholders: u64,
     pub(crate) contenders: u64,
@@ -37,7 +37,7 @@ pub(crate) struct Client {
     pub(crate) recording: Recording,
     pub(crate) rng: Rng,
     /// The member in use.
-    pub(crate) place: Place,
+    pub(crate) node: NodeIndex,
     /// Time at which the client ends.
     pub(crate) until: Instant,
     /// Number of values that the client has written.
@@ -53,13 +53,13 @@ impl Client {
         until: Instant,
     ) -> Self {
         let mut rng = Rng::for_part(seed, &name);
-        let place = rng.pick(&cluster.places());
+        let node = rng.pick(&cluster.nodes());
         Self {
             name,
             cluster: cluster.clone(),
             recording: recording.clone(),
             rng,
-            place,
+            node,
             until,
             count: 0,
         }
@@ -75,7 +75,7 @@ impl Client {
 
     /// Changes to any member.
     pub(crate) fn move_on(&mut self) {
-        self.place = self.rng.pick(&self.cluster.places());
+        self.node = self.rng.pick(&self.cluster.nodes());
     }
 
     pub(crate) async fn rest(&mut self, least: u64, most: u64) {
@@ -108,7 +108,7 @@ pub(crate) async fn operate(
 /// Starts all clients of a run. They end at `until`, and the returned set is then empty.
 pub(crate) fn spawn(
     seed: u64,
-    crowd: Crowd,
+    client_counts: ClientCounts,
     cluster: &Cluster,
     recording: &Recording,
     until: Instant,
@@ -116,15 +116,15 @@ pub(crate) fn spawn(
     let mut tasks = JoinSet::new();
     let client =
         |kind: &str, nth: u64| Client::new(format!("{kind}{nth}"), seed, cluster, recording, until);
-    for nth in 0..crowd.requesters {
+    for nth in 0..client_counts.requesters {
         tasks.spawn(requester::run(client("r", nth)));
     }
-    for nth in 0..crowd.leaseholders {
+    for nth in 0..client_counts.leaseholders {
         tasks.spawn(leaseholder::run(client("h", nth)));
     }
-    let prize = Rng::for_part(seed, "prize").pick(&[Prize::Lock, Prize::Leadership]);
-    for nth in 0..crowd.contenders {
-        tasks.spawn(contender::run(client("c", nth), prize));
+    let resource = Rng::for_part(seed, "prize").pick(&[Resource::Lock, Resource::Leadership]);
+    for nth in 0..client_counts.contenders {
+        tasks.spawn(contender::run(client("c", nth), resource));
     }
     tasks
 }

@@ -9,11 +9,11 @@ use node::{ClusterState, Error, Handle, MemberChange, MembersError, Unavailable}
 
 use super::Client;
 use crate::connection::url;
-use crate::member::Site;
-use crate::network::Place;
+use crate::member::MemberSetup;
+use crate::network::NodeIndex;
 use crate::trace::{trace, violation};
 
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Task of an operator in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(crate) enum OperatorTask {
     RemoveByMistake,
     /// Starts a process with the name of another member at a different address, and ends it after a
     /// while.
-    StartNamesake,
+    StartWithSameName,
     /// Starts a process that has the name and also the address of another member in its settings.
     /// No member can reach it there.
     StartCopy,
@@ -34,16 +34,16 @@ pub(crate) enum OperatorTask {
 
 impl OperatorTask {
     pub(super) async fn run(self, mut client: Client, seed: u64) {
-        let founders = client.cluster.places();
-        let newcomer = founders.len() as Place + 1;
-        let all: Vec<Place> = founders.iter().copied().chain([newcomer]).collect();
-        let site = |members| Site::new(seed, newcomer, members, ClusterState::Existing);
-        let other = client.rng.pick(&founders);
+        let initial_members = client.cluster.nodes();
+        let newcomer = initial_members.len() as NodeIndex + 1;
+        let all: Vec<NodeIndex> = initial_members.iter().copied().chain([newcomer]).collect();
+        let setup = |members| MemberSetup::new(seed, newcomer, members, ClusterState::Existing);
+        let other = client.rng.pick(&initial_members);
         client.rest(500, 6000).await;
         match self {
             Self::Replace => {
                 add(&mut client, newcomer, true).await;
-                start(&client, site(all));
+                start(&client, setup(all));
                 let id = id_of(&mut client, newcomer).await;
                 let promote = |handle: Handle| async move {
                     handle
@@ -76,42 +76,42 @@ impl OperatorTask {
                 }
                 add(&mut client, other, false).await;
             }
-            Self::StartNamesake => {
+            Self::StartWithSameName => {
                 // The other member is not in the list. Otherwise the settings would have two
                 // addresses for one name.
-                let members = founders
+                let members = initial_members
                     .iter()
                     .copied()
-                    .filter(|founder| *founder != other)
+                    .filter(|initial_member| *initial_member != other)
                     .collect();
                 start(
                     &client,
-                    Site {
+                    MemberSetup {
                         name: other,
-                        ..site(members)
+                        ..setup(members)
                     },
                 );
                 // If one of the two is silent for long, the other one may take its place.
                 [other, newcomer]
                     .iter()
-                    .for_each(|place| client.cluster.expect_removal(*place));
+                    .for_each(|node| client.cluster.expect_removal(*node));
                 client.rest(3000, 8000).await;
                 client.cluster.retire(newcomer);
             }
             Self::StartCopy => {
                 start(
                     &client,
-                    Site {
+                    MemberSetup {
                         name: other,
                         address: other,
-                        ..site(founders)
+                        ..setup(initial_members)
                     },
                 );
                 client.rest(3000, 8000).await;
                 client.cluster.retire(newcomer);
             }
             Self::Exchange => {
-                start(&client, site(all));
+                start(&client, setup(all));
                 client.rest(2000, 6000).await;
                 // A first member keeps its vote for a minute, which the run has to wait for. So
                 // this is the rare case.
@@ -128,28 +128,28 @@ impl OperatorTask {
     }
 }
 
-fn start(client: &Client, site: Site) {
-    let place = site.place;
-    client.cluster.add(site);
-    client.cluster.start(place);
+fn start(client: &Client, setup: MemberSetup) {
+    let node = setup.node;
+    client.cluster.add(setup);
+    client.cluster.start(node);
 }
 
-async fn add(client: &mut Client, place: Place, is_learner: bool) {
+async fn add(client: &mut Client, node: NodeIndex, is_learner: bool) {
     let add = |handle: Handle| async move {
         handle
             .cluster()
-            .add_member(vec![url(place)], is_learner)
+            .add_member(vec![url(node)], is_learner)
             .await
             .map(drop)
     };
     done(client, add, MembersError::PeerUrlExists).await;
-    trace!(client.cluster.trace, "{} has added {place}", client.name);
+    trace!(client.cluster.trace, "{} has added {node}", client.name);
 }
 
 /// Removes a member. Returns its former id.
-async fn remove(client: &mut Client, place: Place) -> MemberId {
-    client.cluster.expect_removal(place);
-    let id = id_of(client, place).await;
+async fn remove(client: &mut Client, node: NodeIndex) -> MemberId {
+    client.cluster.expect_removal(node);
+    let id = id_of(client, node).await;
     let remove = |handle: Handle| async move {
         handle
             .cluster()
@@ -158,26 +158,28 @@ async fn remove(client: &mut Client, place: Place) -> MemberId {
             .map(drop)
     };
     done(client, remove, MembersError::NotFound).await;
-    trace!(client.cluster.trace, "{} has removed {place}", client.name);
+    trace!(client.cluster.trace, "{} has removed {node}", client.name);
     id
 }
 
 /// Sends a request to one member after the other until it succeeds. The error `already` shows that
 /// an earlier attempt did.
-async fn done<F>(client: &mut Client, ask: impl Fn(Handle) -> F, already: MembersError)
+async fn done<F>(client: &mut Client, request: impl Fn(Handle) -> F, already: MembersError)
 where
     F: Future<Output = Result<(), MembersError>>,
 {
     loop {
         bring_back(client);
         client.move_on();
-        let asked = client.cluster.ask(client.place, PATIENCE, |handle| async {
-            match ask(handle).await {
-                Err(error) if error != already => Err(Error::Unavailable(Unavailable::Timeout)),
-                Ok(()) | Err(_) => Ok(()),
-            }
-        });
-        if asked.await.is_ok() {
+        let request = client
+            .cluster
+            .send_request(client.node, TIMEOUT, |handle| async {
+                match request(handle).await {
+                    Err(error) if error != already => Err(Error::Unavailable(Unavailable::Timeout)),
+                    Ok(()) | Err(_) => Ok(()),
+                }
+            });
+        if request.await.is_ok() {
             return;
         }
         client.rest(20, 400).await;
@@ -188,21 +190,21 @@ where
 fn bring_back(client: &Client) {
     client
         .cluster
-        .places()
+        .nodes()
         .into_iter()
         .filter(|_| client.is_done())
-        .for_each(|place| client.cluster.start(place));
+        .for_each(|node| client.cluster.start(node));
 }
 
-/// Waits until a member lists the one at `place`. Returns its id.
-async fn id_of(client: &mut Client, place: Place) -> MemberId {
+/// Waits until a member lists the one at `node`. Returns its id.
+async fn id_of(client: &mut Client, node: NodeIndex) -> MemberId {
     loop {
         let mut all = client
             .cluster
             .processes()
             .into_iter()
             .flat_map(|(_, process)| process.handle.cluster().members());
-        if let Some(member) = all.find(|member| member.info.peer_urls == [url(place)]) {
+        if let Some(member) = all.find(|member| member.info.peer_urls == [url(node)]) {
             return member.id;
         }
         bring_back(client);

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use model::{Identity, Revision};
+use testkit::checker::history::{Consistency, Done, Op, Outcome, Record, Request, Response, Test};
 
 use super::Client;
-use crate::checker::history::{Answer, Consistency, Done, Op, Outcome, Record, Request, Test};
-use crate::cluster::{Cluster, Unanswered};
+use crate::cluster::{Cluster, NoResponse};
 use crate::convert;
-use crate::network::Place;
+use crate::network::NodeIndex;
 use crate::recording::Recording;
 use crate::trace::trace;
 
@@ -16,10 +16,10 @@ use crate::trace::trace;
 const KEYS: u64 = 6;
 
 /// Usual timeout of a request.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Long timeout, so that the member's own timeout comes first and the client gets its answer.
-const GREAT_PATIENCE: Duration = Duration::from_secs(9);
+/// Long timeout, so that the member's own timeout comes first and the client gets its response.
+const LONG_TIMEOUT: Duration = Duration::from_secs(9);
 
 pub(super) async fn run(mut client: Client) {
     // A key and its last seen value, so that some comparisons succeed.
@@ -29,22 +29,22 @@ pub(super) async fn run(mut client: Client) {
             compact(&mut client).await;
         }
         let request = draw(&mut client, seen.as_ref());
-        let patience = if client.rng.once_in(4) {
-            GREAT_PATIENCE
+        let timeout = if client.rng.once_in(4) {
+            LONG_TIMEOUT
         } else {
-            PATIENCE
+            TIMEOUT
         };
-        let outcome = ask(
+        let outcome = send_request(
             &client.cluster,
             &client.recording,
             &client.name,
-            client.place,
+            client.node,
             request,
-            patience,
+            timeout,
         )
         .await;
         match outcome {
-            Outcome::Answered(answer) => seen = found(&answer).or(seen),
+            Outcome::Completed(response) => seen = found(&response).or(seen),
             Outcome::Refused | Outcome::Unknown => {
                 client.move_on();
                 client.rest(5, 60).await;
@@ -57,27 +57,27 @@ pub(super) async fn run(mut client: Client) {
     }
 }
 
-/// Sends a request to `place`, and records the outcome.
-pub(crate) async fn ask(
+/// Sends a request to `node`, and records the outcome.
+pub(crate) async fn send_request(
     cluster: &Cluster,
     recording: &Recording,
     name: &str,
-    place: Place,
+    node: NodeIndex,
     request: Request,
-    patience: Duration,
+    timeout: Duration,
 ) -> Outcome {
     let called = cluster.trace.now();
-    trace!(cluster.trace, "{name}>{place} {request:?}");
+    trace!(cluster.trace, "{name}>{node} {request:?}");
     let transaction = convert::transaction(&request);
-    let answer = cluster.ask(place, patience, |handle| async move {
+    let response = cluster.send_request(node, timeout, |handle| async move {
         handle.txn(Identity::default(), transaction).await
     });
-    let outcome = match answer.await {
-        Ok(response) => Outcome::Answered(convert::answer(&request, &response)),
-        Err(Unanswered::Refused(_)) => Outcome::Refused,
-        Err(Unanswered::Unknown(_)) => Outcome::Unknown,
+    let outcome = match response.await {
+        Ok(response) => Outcome::Completed(convert::to_response(&request, &response)),
+        Err(NoResponse::Refused(_)) => Outcome::Refused,
+        Err(NoResponse::Unknown(_)) => Outcome::Unknown,
     };
-    trace!(cluster.trace, "{place}>{name} {outcome:?}");
+    trace!(cluster.trace, "{node}>{name} {outcome:?}");
     recording.request(Record {
         called,
         returned: cluster.trace.now(),
@@ -88,7 +88,7 @@ pub(crate) async fn ask(
 }
 
 async fn compact(client: &mut Client) {
-    let Some(process) = client.cluster.process(client.place) else {
+    let Some(process) = client.cluster.process(client.node) else {
         return;
     };
     let keep = i64::try_from(client.rng.between(5, 60)).expect("small");
@@ -97,11 +97,11 @@ async fn compact(client: &mut Client) {
         client.recording.compacted(revision);
         trace!(
             client.cluster.trace,
-            "{}>{} compact {revision}", client.name, client.place
+            "{}>{} compact {revision}", client.name, client.node
         );
         let compacted = client
             .cluster
-            .ask(client.place, PATIENCE, |handle| async move {
+            .send_request(client.node, TIMEOUT, |handle| async move {
                 handle
                     .maintenance()
                     .compact(Identity::default(), Revision::new(revision), false)
@@ -175,8 +175,8 @@ fn draw(client: &mut Client, seen: Option<&(String, String)>) -> Request {
     }
 }
 
-fn found(answer: &Answer) -> Option<(String, String)> {
-    let kv = answer.results.iter().find_map(|done| match done {
+fn found(response: &Response) -> Option<(String, String)> {
+    let kv = response.results.iter().find_map(|done| match done {
         Done::Got(kv) => kv.as_ref(),
         Done::Listed(all) => all.last(),
         Done::Put(_) | Done::Deleted(_) => None,

@@ -7,13 +7,13 @@ use std::time::Duration;
 use model::Revision;
 use node::{WatchMessage, WatchRequest, WatchStream};
 use parking_lot::Mutex;
+use testkit::checker::history::{Delivery, WatchRecord};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::checker::history::{Delivery, WatchRecord};
 use crate::cluster::{Cluster, Process};
 use crate::convert;
-use crate::network::Place;
+use crate::network::NodeIndex;
 use crate::recording::Recording;
 use crate::trace::trace;
 
@@ -21,21 +21,21 @@ use crate::trace::trace;
 const CAPACITY: usize = 16;
 
 /// Time between two attempts to reach the member.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The records of one watcher. After a compaction of revisions that it has not received, it begins
 /// a new record, because the checker allows no gap in a record.
 #[derive(Clone)]
 struct Seen {
-    place: Place,
+    node: NodeIndex,
     recording: Recording,
     records: Arc<Mutex<Vec<WatchRecord>>>,
 }
 
 impl Seen {
-    fn new(place: Place, recording: Recording) -> Self {
+    fn new(node: NodeIndex, recording: Recording) -> Self {
         let seen = Self {
-            place,
+            node,
             recording,
             records: Arc::default(),
         };
@@ -44,7 +44,7 @@ impl Seen {
     }
 
     fn begin(&self, start: i64) {
-        let name = format!("watcher {}", self.place);
+        let name = format!("watcher {}", self.node);
         self.records.lock().push(WatchRecord {
             name,
             prefix: String::new(),
@@ -87,10 +87,10 @@ impl Watchers {
     pub(crate) fn spawn(cluster: &Cluster, recording: &Recording) -> Self {
         let mut tasks = JoinSet::new();
         let mut all = Vec::new();
-        for place in cluster.places() {
-            let seen = Seen::new(place, recording.clone());
+        for node in cluster.nodes() {
+            let seen = Seen::new(node, recording.clone());
             all.push(seen.clone());
-            tasks.spawn(follow(cluster.clone(), place, seen));
+            tasks.spawn(follow(cluster.clone(), node, seen));
         }
         Self {
             seen: all,
@@ -101,10 +101,10 @@ impl Watchers {
     /// Returns the lowest of the watchers' last received revisions. Watchers of removed members do
     /// not count.
     pub(crate) fn reached(&self, cluster: &Cluster) -> i64 {
-        let places = cluster.places();
+        let nodes = cluster.nodes();
         self.seen
             .iter()
-            .filter(|seen| places.contains(&seen.place))
+            .filter(|seen| nodes.contains(&seen.node))
             .map(Seen::reached)
             .min()
             .unwrap_or(0)
@@ -121,17 +121,17 @@ impl Watchers {
     }
 }
 
-async fn follow(cluster: Cluster, place: Place, seen: Seen) {
+async fn follow(cluster: Cluster, node: NodeIndex, seen: Seen) {
     loop {
-        match cluster.process(place) {
-            Some(process) => follow_process(&cluster, place, process, &seen).await,
-            None => sleep(PAUSE).await,
+        match cluster.process(node) {
+            Some(process) => follow_process(&cluster, node, process, &seen).await,
+            None => sleep(RETRY_BACKOFF).await,
         }
     }
 }
 
 /// Watches through a member until its process ends.
-async fn follow_process(cluster: &Cluster, place: Place, process: Process, seen: &Seen) {
+async fn follow_process(cluster: &Cluster, node: NodeIndex, process: Process, seen: &Seen) {
     let stream = process.handle.watch(CAPACITY);
     let from = seen.reached() + 1;
     let request = WatchRequest {
@@ -145,12 +145,12 @@ async fn follow_process(cluster: &Cluster, place: Place, process: Process, seen:
     tokio::select! {
         biased;
         () = process.died() => {}
-        () = record_messages(cluster, place, &stream, seen) => sleep(PAUSE).await,
+        () = record_messages(cluster, node, &stream, seen) => sleep(RETRY_BACKOFF).await,
     }
 }
 
 /// Records the messages of a stream until the stream ends or is cancelled.
-async fn record_messages(cluster: &Cluster, place: Place, stream: &WatchStream, seen: &Seen) {
+async fn record_messages(cluster: &Cluster, node: NodeIndex, stream: &WatchStream, seen: &Seen) {
     while let Some(message) = stream.recv().await {
         let at = cluster.trace.now();
         match message {
@@ -159,7 +159,7 @@ async fn record_messages(cluster: &Cluster, place: Place, stream: &WatchStream, 
                 let last = events.last().map_or(0, |event| event.revision);
                 trace!(
                     cluster.trace,
-                    "{place}>watcher {} events to {last}",
+                    "{node}>watcher {} events to {last}",
                     events.len()
                 );
                 seen.push(Delivery {
@@ -181,7 +181,7 @@ async fn record_messages(cluster: &Cluster, place: Place, stream: &WatchStream, 
             } => {
                 trace!(
                     cluster.trace,
-                    "{place}>watcher compacted to {compact_revision}"
+                    "{node}>watcher compacted to {compact_revision}"
                 );
                 return seen.begin(compact_revision.get());
             }

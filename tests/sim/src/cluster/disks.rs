@@ -11,13 +11,13 @@ use std::sync::Arc;
 use consensus::{MemberInfo, Owner, RecoveredState, Restoration};
 use model::{ClusterId, MemberId};
 use state::RevisionBump;
+use testkit::Rng;
 
 use super::{Cluster, Slot};
 use crate::connection::url;
 use crate::disk::{Disk, LogImage};
 use crate::member::name;
-use crate::network::Place;
-use crate::rng::Rng;
+use crate::network::NodeIndex;
 use crate::store::Store;
 use crate::trace::trace;
 
@@ -29,55 +29,55 @@ impl Slot {
     pub(super) fn empty(&mut self, seed: u64) {
         let chance = Rng::for_part(
             seed,
-            &format!("disk {} after life {}", self.site.place, self.lives),
+            &format!("disk {} after life {}", self.setup.node, self.incarnations),
         );
-        (self.site.disk, self.site.store) = (Disk::new(chance), Store::default());
-        (self.site.has_left, self.earlier) = (false, None);
+        (self.setup.disk, self.setup.store) = (Disk::new(chance), Store::default());
+        (self.setup.has_left, self.earlier) = (false, None);
     }
 
     /// Copies the whole state of the member to `store`, committed or not.
     fn salvage(&self, store: &Store) -> RecoveredState {
         let log = self
-            .site
+            .setup
             .disk
-            .log_place()
+            .log_location()
             .open()
             .expect("a log that its member has opened");
         let salvaged = RecoveredState::of(
             &log,
-            Arc::new(self.site.store.clone()),
+            Arc::new(self.setup.store.clone()),
             Arc::new(store.clone()),
         );
         salvaged.expect("a state that its member has opened")
     }
 }
 
-fn info(place: Place) -> MemberInfo {
+fn info(node: NodeIndex) -> MemberInfo {
     MemberInfo {
-        name: name(place),
-        peer_urls: vec![url(place)],
+        name: name(node),
+        peer_urls: vec![url(node)],
         ..MemberInfo::default()
     }
 }
 
 impl Cluster {
     /// Replaces the disks of a stopped member with empty ones.
-    pub(crate) fn lose_disks(&self, place: Place) {
+    pub(crate) fn lose_disks(&self, node: NodeIndex) {
         if let Some(slot) = self
             .slots
             .lock()
-            .get_mut(&place)
+            .get_mut(&node)
             .filter(|slot| slot.running.is_none())
         {
-            trace!(self.trace, "{place} has lost its disks");
+            trace!(self.trace, "{node} has lost its disks");
             slot.empty(self.seed);
         }
     }
 
     /// Whether a majority keeps its disks if this member loses its own. This must be true for each
     /// membership that is the newest one in a log.
-    pub(crate) fn can_spare(&self, place: Place) -> bool {
-        let others = self.other_disks(place);
+    pub(crate) fn can_spare(&self, node: NodeIndex) -> bool {
+        let others = self.other_disks(node);
         let members: Vec<_> = others.iter().filter_map(Disk::member).collect();
         // While the cluster begins, some disks have only an id. Later, such a disk has lost its
         // data.
@@ -105,13 +105,13 @@ impl Cluster {
     /// Returns the disks of a stopped member to their state at its last start, if no other member
     /// relies on the lost part. That is so if all others have all its entries and are in a later
     /// term than any in which it voted. The lost part must not change the voters either.
-    pub(crate) fn put_disks_back(&self, place: Place) {
-        let others = self.other_disks(place);
+    pub(crate) fn put_disks_back(&self, node: NodeIndex) {
+        let others = self.other_disks(node);
         let mut slots = self.slots.lock();
-        let Some(slot) = slots.get_mut(&place).filter(|slot| slot.running.is_none()) else {
+        let Some(slot) = slots.get_mut(&node).filter(|slot| slot.running.is_none()) else {
             return;
         };
-        let (Some((disk, store)), Some(log)) = (slot.earlier.clone(), slot.site.disk.written())
+        let (Some((disk, store)), Some(log)) = (slot.earlier.clone(), slot.setup.disk.written())
         else {
             return;
         };
@@ -121,64 +121,65 @@ impl Cluster {
                 && other.state.term > log.state.term
                 && other.holds(last)
         };
-        let all_have = others
-            .iter()
-            .all(|disk| disk.platter().is_some_and(|other| has_gone_on(&other)));
-        if all_have && disk.other_voters() == slot.site.disk.other_voters() {
+        let all_have = others.iter().all(|disk| {
+            disk.durable_image()
+                .is_some_and(|other| has_gone_on(&other))
+        });
+        if all_have && disk.other_voters() == slot.setup.disk.other_voters() {
             trace!(
                 self.trace,
-                "the disks of {place}, whose log ends with {last:?}, return to an earlier state"
+                "the disks of {node}, whose log ends with {last:?}, return to an earlier state"
             );
-            (slot.site.disk, slot.site.store) = (disk, store);
+            (slot.setup.disk, slot.setup.store) = (disk, store);
         }
     }
 
-    fn other_disks(&self, place: Place) -> Vec<Disk> {
+    fn other_disks(&self, node: NodeIndex) -> Vec<Disk> {
         self.disks()
             .into_iter()
-            .filter(|(at, _)| *at != place)
+            .filter(|(at, _)| *at != node)
             .map(|(_, disk)| disk)
             .collect()
     }
 
     /// Makes a stopped member begin a new cluster with its whole state, as `--force-new-cluster`
     /// does.
-    pub(crate) fn go_on_alone(&self, place: Place) {
+    pub(crate) fn go_on_alone(&self, node: NodeIndex) {
         let mut slots = self.slots.lock();
-        let Some(slot) = slots.get_mut(&place) else {
+        let Some(slot) = slots.get_mut(&node) else {
             return;
         };
-        trace!(self.trace, "{place} continues alone");
+        trace!(self.trace, "{node} continues alone");
         let store = Store::default();
         let salvaged = slot.salvage(&store);
         slot.empty(self.seed);
-        slot.site.store = store;
+        slot.setup.store = store;
         let mut rng = Rng::for_part(self.seed, "alone");
         let identity = Owner {
-            cluster: ClusterId::new(rng.next()),
-            member: MemberId::new(rng.next()),
+            cluster: ClusterId::new(rng.next_u64()),
+            member: MemberId::new(rng.next_u64()),
         };
         salvaged
-            .succeed(slot.site.disk.log_place(), identity, info(place), 0)
+            .succeed(slot.setup.disk.log_location(), identity, info(node), 0)
             .expect("an empty disk");
     }
 
-    /// Adds `member` to the list of members in the settings of the one at `place`. The next start
+    /// Adds `member` to the list of members in the settings of the one at `node`. The next start
     /// uses it.
-    pub(crate) fn list(&self, place: Place, member: Place) {
+    pub(crate) fn list(&self, node: NodeIndex, member: NodeIndex) {
         if let Some(slot) = self
             .slots
             .lock()
-            .get_mut(&place)
-            .filter(|slot| !slot.site.members.contains(&member))
+            .get_mut(&node)
+            .filter(|slot| !slot.setup.members.contains(&member))
         {
-            slot.site.members.push(member);
+            slot.setup.members.push(member);
         }
     }
 
     /// Writes a backup of one member to the disks of all members, as `snapshot restore` does on
     /// each machine. No member may run.
-    pub(crate) fn restore(&self, from: Place) {
+    pub(crate) fn restore(&self, from: NodeIndex) {
         let mut slots = self.slots.lock();
         trace!(
             self.trace,
@@ -194,19 +195,19 @@ impl Cluster {
             .map(|piece| piece.expect("a whole state"))
             .collect();
         let mut rng = Rng::for_part(self.seed, "restored");
-        let cluster = ClusterId::new(rng.next());
-        let ids: BTreeMap<Place, MemberId> = slots
+        let cluster = ClusterId::new(rng.next_u64());
+        let ids: BTreeMap<NodeIndex, MemberId> = slots
             .keys()
-            .map(|place| (*place, MemberId::new(rng.next())))
+            .map(|node| (*node, MemberId::new(rng.next_u64())))
             .collect();
-        let members: BTreeMap<_, _> = ids.iter().map(|(place, id)| (*id, info(*place))).collect();
-        for (place, slot) in &mut *slots {
+        let members: BTreeMap<_, _> = ids.iter().map(|(node, id)| (*id, info(*node))).collect();
+        for (node, slot) in &mut *slots {
             slot.empty(self.seed);
             let identity = Owner {
                 cluster,
-                member: ids[place],
+                member: ids[node],
             };
-            let store = Arc::new(slot.site.store.clone());
+            let store = Arc::new(slot.setup.store.clone());
             let restoration =
                 Restoration::new(identity, &members, last, Some(RevisionBump::USUAL), store);
             let mut restoration = restoration.expect("an empty store");
@@ -216,7 +217,7 @@ impl Cluster {
                     .expect("a piece of a whole state")
             });
             restoration
-                .finish(slot.site.disk.log_place())
+                .finish(slot.setup.disk.log_location())
                 .expect("an empty disk");
         }
     }

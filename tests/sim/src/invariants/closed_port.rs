@@ -4,14 +4,14 @@
 
 use std::time::Duration;
 
+use testkit::Rng;
+use testkit::checker::history::{Op, Outcome, Request};
 use tokio::time::{Instant, sleep};
 
-use crate::checker::history::{Op, Outcome, Request};
-use crate::clients::ask;
+use crate::clients::send_request;
 use crate::cluster::Cluster;
-use crate::network::Place;
+use crate::network::NodeIndex;
 use crate::recording::Recording;
-use crate::rng::Rng;
 use crate::trace::{trace, violation};
 
 use super::stable_leader::leader;
@@ -24,18 +24,18 @@ const REPLACED: Duration = Duration::from_secs(5);
 const SERVED: Duration = Duration::from_secs(4);
 
 /// Timeout of a write.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Closes the leader's port for some members in half of the runs, and checks the invariant.
-pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
+pub(crate) async fn check(seed: u64, cluster: &Cluster, recording: &Recording) {
     let mut rng = Rng::for_part(seed, "closed port");
     let Some((old, term)) = leader(cluster) else {
         return;
     };
-    let mut others: Vec<Place> = cluster
-        .places()
+    let mut others: Vec<NodeIndex> = cluster
+        .nodes()
         .into_iter()
-        .filter(|place| *place != old)
+        .filter(|node| *node != old)
         .collect();
     if others.len() < 2 || rng.once_in(2) {
         return;
@@ -45,7 +45,7 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
     let voters = cluster.voters();
     let is_replaced = cut_off
         .iter()
-        .filter(|place| voters.contains_key(place))
+        .filter(|node| voters.contains_key(node))
         .count()
         > voters.len() / 2;
     trace!(
@@ -63,26 +63,26 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
     let mut nth = 0;
     while Instant::now() < end {
         nth += 1;
-        for place in serving {
+        for node in serving {
             let op = Op::Put {
                 key: "closed".to_owned(),
-                value: format!("closed-{nth}-{place}"),
+                value: format!("closed-{nth}-{node}"),
                 lease: 0,
             };
-            let outcome = ask(
+            let outcome = send_request(
                 cluster,
                 recording,
                 "closed",
-                *place,
+                *node,
                 Request::one(op),
-                PATIENCE,
+                TIMEOUT,
             )
             .await;
-            if !matches!(outcome, Outcome::Answered(_)) {
+            if !matches!(outcome, Outcome::Completed(_)) {
                 violation!(
                     cluster.trace,
                     "closed port",
-                    "{place} does not serve while {cut_off:?} cannot call {old}"
+                    "{node} does not serve while {cut_off:?} cannot call {old}"
                 );
             }
         }

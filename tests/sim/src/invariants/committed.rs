@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use crate::cluster::Cluster;
 use crate::disk::LogImage;
 use crate::message::{Message, MessageObserver};
-use crate::network::Place;
+use crate::network::NodeIndex;
 use crate::trace::{Trace, violation};
 
 /// All entries that are known to be committed.
@@ -24,7 +24,7 @@ pub(crate) struct Committed {
 pub(crate) struct CommitObserver(pub(crate) Arc<Mutex<Committed>>);
 
 impl MessageObserver for CommitObserver {
-    fn sent(&mut self, from: Place, _to: Place, message: &Message<'_>) {
+    fn sent(&mut self, from: NodeIndex, _to: NodeIndex, message: &Message<'_>) {
         if let Message::Append(request) | Message::Heartbeat(request) = message
             && let Some(commit) = &request.leader_commit
         {
@@ -55,45 +55,45 @@ impl Committed {
         })
     }
 
-    fn record(&mut self, place: Place, id: wal::LogId) {
+    fn record(&mut self, node: NodeIndex, id: wal::LogId) {
         let known = *self.terms.entry(id.index).or_insert(id.term);
         if known != id.term {
             violation!(
                 self.trace,
                 "committed",
-                "{place} reports {id:?} as committed, but that entry has term {known}"
+                "{node} reports {id:?} as committed, but that entry has term {known}"
             );
         }
     }
 
     /// Checks all disks.
-    pub(crate) fn look(&mut self, cluster: &Cluster) {
-        let platters: BTreeMap<Place, Arc<LogImage>> = cluster
+    pub(crate) fn check(&mut self, cluster: &Cluster) {
+        let durable_images: BTreeMap<NodeIndex, Arc<LogImage>> = cluster
             .disks()
             .into_iter()
-            .filter_map(|(place, disk)| Some((place, disk.platter()?)))
+            .filter_map(|(node, disk)| Some((node, disk.durable_image()?)))
             .collect();
-        for (place, image) in &platters {
+        for (node, image) in &durable_images {
             if let Some(commit) = image.state.commit {
-                self.record(*place, commit);
-                self.compare(*place, image, commit.index);
+                self.record(*node, commit);
+                self.compare(*node, image, commit.index);
             }
         }
-        let of_voter = |(place, id): (Place, MemberId)| {
-            let platter = platters
-                .get(&place)
+        let of_voter = |(node, id): (NodeIndex, MemberId)| {
+            let durable_image = durable_images
+                .get(&node)
                 .filter(|image| image.owner.member == id);
-            platter.cloned()
+            durable_image.cloned()
         };
-        let platters: Vec<_> = cluster.voters().into_iter().map(of_voter).collect();
+        let durable_images: Vec<_> = cluster.voters().into_iter().map(of_voter).collect();
         if let Some(last) = self.last() {
-            self.count(&platters, "committed", |image| image.holds(last));
+            self.count(&durable_images, "committed", |image| image.holds(last));
         }
-        for (place, process) in cluster.processes() {
+        for (node, process) in cluster.processes() {
             // A member that has applied nothing also reports zero.
             let applied = process.handle.status().applied.get();
             if applied > 0 {
-                self.count(&platters, &format!("applied by {place}"), |image| {
+                self.count(&durable_images, &format!("applied by {node}"), |image| {
                     image.reaches(applied)
                 });
             }
@@ -101,7 +101,7 @@ impl Committed {
     }
 
     /// Compares the committed entries on a disk with those of other members.
-    fn compare(&self, place: Place, image: &LogImage, commit: u64) {
+    fn compare(&self, node: NodeIndex, image: &LogImage, commit: u64) {
         let mut named = self.terms.iter().peekable();
         for entry in image
             .entries
@@ -116,7 +116,7 @@ impl Committed {
                 violation!(
                     self.trace,
                     "committed",
-                    "{place} committed {:?}",
+                    "{node} committed {:?}",
                     entry.log_id()
                 );
             }
@@ -127,18 +127,18 @@ impl Committed {
     /// entry, so it counts too.
     fn count(
         &self,
-        platters: &[Option<Arc<LogImage>>],
+        durable_images: &[Option<Arc<LogImage>>],
         what: &str,
         is_there: impl Fn(&LogImage) -> bool,
     ) {
-        let holders = platters
+        let holders = durable_images
             .iter()
             .filter(|image| image.as_deref().is_none_or(&is_there))
             .count();
         // Half of an even number is enough here, because some members may not have received the
         // last change of the voters yet.
-        if holders * 2 < platters.len() {
-            let all = platters.len();
+        if holders * 2 < durable_images.len() {
+            let all = durable_images.len();
             let last = self.last();
             violation!(
                 self.trace,

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use proto::quoratepb::AppendRequest;
 
 use crate::message::{Message, MessageObserver};
-use crate::network::Place;
+use crate::network::NodeIndex;
 use crate::trace::{Trace, violation};
 
 /// The leader of each term.
 pub(crate) struct Leaders {
     trace: Trace,
-    of_term: BTreeMap<u64, (u64, Place)>,
+    of_term: BTreeMap<u64, (u64, NodeIndex)>,
 }
 
 impl Leaders {
@@ -22,7 +22,7 @@ impl Leaders {
         }
     }
 
-    fn acted(&mut self, from: Place, request: &AppendRequest) {
+    fn acted(&mut self, from: NodeIndex, request: &AppendRequest) {
         let Some(vote) = &request.vote else { return };
         let known = *self
             .of_term
@@ -41,7 +41,7 @@ impl Leaders {
 }
 
 impl MessageObserver for Leaders {
-    fn sent(&mut self, from: Place, _to: Place, message: &Message<'_>) {
+    fn sent(&mut self, from: NodeIndex, _to: NodeIndex, message: &Message<'_>) {
         if let Message::Append(request) | Message::Heartbeat(request) = message {
             self.acted(from, request);
         }

@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::trace::violation;
 
 /// Compares the hashes of all members at the newest common revision.
-pub(crate) async fn look(cluster: &Cluster) {
+pub(crate) async fn check(cluster: &Cluster) {
     let processes = cluster.processes();
     let Some(common) = processes
         .iter()
@@ -19,18 +19,18 @@ pub(crate) async fn look(cluster: &Cluster) {
         return;
     };
     let mut by_history: BTreeMap<Revision, (u64, u32)> = BTreeMap::new();
-    for (place, process) in processes {
+    for (node, process) in processes {
         let Ok(hash) = process.handle.maintenance().hash_kv(common).await else {
             continue;
         };
         let (other, known) = *by_history
             .entry(hash.compact_revision)
-            .or_insert((place, hash.hash));
+            .or_insert((node, hash.hash));
         if known != hash.hash {
             violation!(
                 cluster.trace,
                 "equal hash",
-                "{place} and {other} differ at revision {common}"
+                "{node} and {other} differ at revision {common}"
             );
         }
     }

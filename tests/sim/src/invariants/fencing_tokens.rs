@@ -10,14 +10,14 @@ use tokio::time::sleep;
 
 use crate::cluster::Cluster;
 use crate::convert::bytes;
-use crate::network::Place;
+use crate::network::NodeIndex;
 use crate::trace::violation;
 
 /// Timeout of a request.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time between two attempts.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The last token.
 #[derive(Default)]
@@ -27,7 +27,7 @@ pub(crate) struct Tokens {
 
 impl Tokens {
     /// Waits for the lock at a member, checks the token, and releases the lock.
-    pub(crate) async fn take(&mut self, cluster: &Cluster, place: Place) {
+    pub(crate) async fn take(&mut self, cluster: &Cluster, node: NodeIndex) {
         let token = loop {
             let session = SessionRequest::New {
                 ttl: 2,
@@ -35,7 +35,7 @@ impl Tokens {
                 record: Bytes::new(),
             };
             let claim = ClaimRequest::mutex(bytes("fenced/"), session);
-            let answer = cluster.ask(place, PATIENCE, |handle| async move {
+            let response = cluster.send_request(node, TIMEOUT, |handle| async move {
                 let outcome = handle.locks().claim(Identity::default(), claim).await?;
                 let (ClaimOutcome::Held { claim, .. } | ClaimOutcome::Queued { claim }) = &outcome
                 else {
@@ -48,16 +48,16 @@ impl Tokens {
                     .await?;
                 Ok(is_held.then_some(claim.token))
             });
-            match answer.await {
+            match response.await {
                 Ok(Some(token)) => break token,
-                Ok(None) | Err(_) => sleep(PAUSE).await,
+                Ok(None) | Err(_) => sleep(RETRY_BACKOFF).await,
             }
         };
         if token <= self.last {
             violation!(
                 cluster.trace,
                 "fencing tokens",
-                "{place} gives token {token}, after {}",
+                "{node} gives token {token}, after {}",
                 self.last
             );
         }

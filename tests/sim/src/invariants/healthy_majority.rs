@@ -4,15 +4,15 @@
 
 use std::time::Duration;
 
+use testkit::Rng;
+use testkit::checker::history::{Op, Outcome, Request};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::checker::history::{Op, Outcome, Request};
-use crate::clients::ask;
-use crate::cluster::{Cluster, Death};
-use crate::network::Place;
+use crate::clients::send_request;
+use crate::cluster::{Cluster, ExitCause};
+use crate::network::NodeIndex;
 use crate::recording::Recording;
 use crate::recovery::{RECOVERY, all_serve};
-use crate::rng::Rng;
 use crate::trace::{trace, violation};
 
 /// Time for which the minority has failures before the majority must accept writes.
@@ -20,23 +20,23 @@ const FAILURES: Duration = Duration::from_secs(10);
 
 /// Least and most seconds for which the minority is paused instead. This happens once in so many
 /// runs. A voter that is silent for a minute by the leader's clock loses its vote.
-const STANDSTILL: (u64, u64) = (68, 80);
-const STANDSTILL_ONCE_IN: u64 = 8;
+const STALL: (u64, u64) = (68, 80);
+const STALL_ONCE_IN: u64 = 8;
 
 /// Time limit for a write through each member of the majority. One of the minority may have been
 /// the leader until then.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Causes failures in a minority, checks the majority, and then repairs everything.
-pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
+pub(crate) async fn check(seed: u64, cluster: &Cluster, recording: &Recording) {
     let mut rng = Rng::for_part(seed, "healthy majority");
-    let mut voters: Vec<Place> = cluster.voters().into_keys().collect();
+    let mut voters: Vec<NodeIndex> = cluster.voters().into_keys().collect();
     rng.shuffle(&mut voters);
     voters.truncate(voters.len() / 2 + 1);
-    let others: Vec<Place> = cluster
-        .places()
+    let others: Vec<NodeIndex> = cluster
+        .nodes()
         .into_iter()
-        .filter(|place| !voters.contains(place))
+        .filter(|node| !voters.contains(node))
         .collect();
     if others.is_empty() {
         return;
@@ -45,11 +45,11 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
         cluster.trace,
         "{others:?} have failures, {voters:?} have none"
     );
-    if rng.once_in(STANDSTILL_ONCE_IN) {
-        let time = Duration::from_secs(rng.between(STANDSTILL.0, STANDSTILL.1));
+    if rng.once_in(STALL_ONCE_IN) {
+        let time = Duration::from_secs(rng.between(STALL.0, STALL.1));
         others
             .iter()
-            .for_each(|place| cluster.pause(*place, time + PATIENCE));
+            .for_each(|node| cluster.pause(*node, time + TIMEOUT));
         sleep(time).await;
     } else {
         let end = Instant::now() + FAILURES;
@@ -58,36 +58,36 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
             sleep(Duration::from_millis(rng.between(50, 1500))).await;
         }
     }
-    for place in voters {
+    for node in voters {
         let written = async {
             let mut nth = 0;
             loop {
                 nth += 1;
                 let op = Op::Put {
                     key: "majority".to_owned(),
-                    value: format!("majority-{place}-{nth}"),
+                    value: format!("majority-{node}-{nth}"),
                     lease: 0,
                 };
-                let outcome = ask(
+                let outcome = send_request(
                     cluster,
                     recording,
                     "majority",
-                    place,
+                    node,
                     Request::one(op),
-                    PATIENCE / 3,
+                    TIMEOUT / 3,
                 )
                 .await;
-                if matches!(outcome, Outcome::Answered(_)) {
+                if matches!(outcome, Outcome::Completed(_)) {
                     return;
                 }
                 sleep(Duration::from_millis(50)).await;
             }
         };
-        if timeout(PATIENCE, written).await.is_err() {
+        if timeout(TIMEOUT, written).await.is_err() {
             violation!(
                 cluster.trace,
                 "healthy majority",
-                "{place} does not accept writes although only {others:?} have failures"
+                "{node} does not accept writes although only {others:?} have failures"
             );
         }
     }
@@ -107,12 +107,12 @@ pub(crate) async fn look(seed: u64, cluster: &Cluster, recording: &Recording) {
 
 /// Causes or ends one failure in the minority. Its members can still reach each other while they
 /// are disconnected from the majority.
-fn cause_failure(rng: &mut Rng, cluster: &Cluster, majority: &[Place], others: &[Place]) {
+fn cause_failure(rng: &mut Rng, cluster: &Cluster, majority: &[NodeIndex], others: &[NodeIndex]) {
     let victim = rng.pick(others);
     match rng.between(0, 6) {
-        0 => cluster.kill(victim, Death::Killed),
+        0 => cluster.kill(victim, ExitCause::Killed),
         1 => {
-            cluster.kill(victim, Death::Killed);
+            cluster.kill(victim, ExitCause::Killed);
             cluster.lose_disks(victim);
         }
         2 => {
@@ -121,13 +121,13 @@ fn cause_failure(rng: &mut Rng, cluster: &Cluster, majority: &[Place], others: &
         }
         3 => {
             let (inward, outward) = rng.pick(&[(true, true), (true, false), (false, true)]);
-            for place in majority {
+            for node in majority {
                 cluster
                     .network
-                    .set(*place, victim, |link| link.is_cut = inward);
+                    .set(*node, victim, |link| link.is_cut = inward);
                 cluster
                     .network
-                    .set(victim, *place, |link| link.is_cut = outward);
+                    .set(victim, *node, |link| link.is_cut = outward);
             }
         }
         4 => cluster.network.heal(),

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::committed::Committed;
 use crate::cluster::Cluster;
 use crate::message::{Message, MessageObserver};
-use crate::network::Place;
+use crate::network::NodeIndex;
 use crate::trace::violation;
 
 /// Checks the leader of each term once.
@@ -30,7 +30,7 @@ impl NewLeaders {
 }
 
 impl MessageObserver for NewLeaders {
-    fn sent(&mut self, from: Place, _to: Place, message: &Message<'_>) {
+    fn sent(&mut self, from: NodeIndex, _to: NodeIndex, message: &Message<'_>) {
         let (Message::Append(request) | Message::Heartbeat(request)) = message else {
             return;
         };
@@ -54,7 +54,7 @@ impl MessageObserver for NewLeaders {
         let Some(disk) = self.cluster.disk(from) else {
             return;
         };
-        let holds = disk.platter().is_some_and(|log| log.holds(last));
+        let holds = disk.durable_image().is_some_and(|log| log.holds(last));
         if !holds {
             let term = vote.term;
             violation!(

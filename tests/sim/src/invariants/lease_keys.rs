@@ -7,18 +7,18 @@ use model::{Identity, LeaseId, RangeRequest};
 
 use crate::cluster::Process;
 use crate::convert::prefixed;
-use crate::network::Place;
+use crate::network::NodeIndex;
 use crate::trace::{Trace, violation};
 
 /// The observations of each member.
 pub(crate) struct LeaseKeys {
     trace: Trace,
-    seen: BTreeMap<Place, Seen>,
+    seen: BTreeMap<NodeIndex, Seen>,
 }
 
 /// State of a member at its last check. As long as it is the same, the keys are the same too.
 struct Seen {
-    life: SimProcess,
+    incarnation: SimProcess,
     applied: u64,
     leases: BTreeSet<LeaseId>,
 }
@@ -33,13 +33,13 @@ impl LeaseKeys {
 
     /// Checks the keys of one member. The member applies nothing meanwhile, because this function
     /// never waits for another task.
-    pub(crate) async fn look(&mut self, place: Place, process: &Process) {
-        let life = process.life.clone();
+    pub(crate) async fn check(&mut self, node: NodeIndex, process: &Process) {
+        let incarnation = process.incarnation.clone();
         let applied = process.handle.status().applied.get();
         let leases: BTreeSet<LeaseId> = process.handle.leases().list().into_iter().collect();
-        let seen = self.seen.get(&place);
+        let seen = self.seen.get(&node);
         if seen.is_some_and(|seen| {
-            seen.life.is(&life) && seen.applied == applied && seen.leases == leases
+            seen.incarnation.is(&incarnation) && seen.applied == applied && seen.leases == leases
         }) {
             return;
         }
@@ -58,15 +58,15 @@ impl LeaseKeys {
             violation!(
                 self.trace,
                 "lease keys",
-                "{place} has {:?} of lease {:x}, which is gone",
+                "{node} has {:?} of lease {:x}, which is gone",
                 kv.key,
                 kv.lease.get()
             );
         }
         self.seen.insert(
-            place,
+            node,
             Seen {
-                life,
+                incarnation,
                 applied,
                 leases,
             },

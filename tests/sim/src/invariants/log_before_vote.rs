@@ -16,7 +16,7 @@ pub(crate) struct Voters {
 
 impl Voters {
     /// Checks new voters. `last` is the last entry that is known to be committed.
-    pub(crate) fn look(&mut self, cluster: &Cluster, last: Option<wal::LogId>) {
+    pub(crate) fn check(&mut self, cluster: &Cluster, last: Option<wal::LogId>) {
         // The first voters begin the cluster with empty logs.
         if self.known.is_empty() && !cluster.voters().is_empty() {
             self.known = cluster
@@ -25,17 +25,17 @@ impl Voters {
                 .filter_map(|(_, disk)| Some(disk.member()?.1))
                 .collect();
         }
-        for (place, id) in cluster.voters() {
+        for (node, id) in cluster.voters() {
             if !self.known.insert(id) {
                 continue;
             }
             // If the member is down or has lost its disk in the meantime, there is nothing to
             // check.
             let log = cluster
-                .disk(place)
+                .disk(node)
                 .and_then(|disk| disk.written())
                 .filter(|log| log.owner.member == id);
-            let Some(((log, process), last)) = log.zip(cluster.process(place)).zip(last) else {
+            let Some(((log, process), last)) = log.zip(cluster.process(node)).zip(last) else {
                 continue;
             };
             // After the member has fetched a state, its log can be empty for a while.
@@ -47,7 +47,7 @@ impl Voters {
                 violation!(
                     cluster.trace,
                     "log before vote",
-                    "{place} votes with entries up to {end} of {last:?}"
+                    "{node} votes with entries up to {end} of {last:?}"
                 );
             }
         }

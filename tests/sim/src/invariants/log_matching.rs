@@ -11,7 +11,7 @@ use proto::quoratepb::AppendRequest;
 use crate::cluster::Cluster;
 use crate::disk::LogImage;
 use crate::message::{Message, MessageObserver};
-use crate::network::Place;
+use crate::network::NodeIndex;
 use crate::trace::{Trace, violation};
 
 /// Identity of an entry: its log, term and index. Entries on disks belong to the log of a cluster.
@@ -29,7 +29,7 @@ pub(crate) struct Entries {
     trace: Trace,
     seen: BTreeMap<Id, Entry>,
     /// The last read content of each disk.
-    read: BTreeMap<Place, Arc<LogImage>>,
+    read: BTreeMap<NodeIndex, Arc<LogImage>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,14 +38,14 @@ struct Entry {
     /// The term of the previous entry, if it is known.
     before: Option<u64>,
     /// The member on which it was first seen.
-    first: Place,
+    first: NodeIndex,
 }
 
 /// Records the entries in the messages of leaders.
 pub(crate) struct EntryObserver(pub(crate) Arc<Mutex<Entries>>);
 
 impl MessageObserver for EntryObserver {
-    fn sent(&mut self, from: Place, _to: Place, message: &Message<'_>) {
+    fn sent(&mut self, from: NodeIndex, _to: NodeIndex, message: &Message<'_>) {
         if let Message::Append(request) = message {
             self.0.lock().record_request(from, request);
         }
@@ -61,7 +61,7 @@ impl Entries {
         }
     }
 
-    fn record_request(&mut self, from: Place, request: &AppendRequest) {
+    fn record_request(&mut self, from: NodeIndex, request: &AppendRequest) {
         let mut before = request.prev_log_id.as_ref().map(|id| id.term);
         for entry in &request.entries {
             let Some(id) = &entry.log_id else { continue };
@@ -72,11 +72,11 @@ impl Entries {
 
     /// Checks the written entries of every log.
     pub(crate) fn read(&mut self, cluster: &Cluster) {
-        for (place, disk) in cluster.disks() {
+        for (node, disk) in cluster.disks() {
             let Some(image) = disk.written() else {
                 continue;
             };
-            let read = self.read.insert(place, Arc::clone(&image));
+            let read = self.read.insert(node, Arc::clone(&image));
             if read.as_ref().is_some_and(|read| Arc::ptr_eq(read, &image)) {
                 continue;
             }
@@ -85,7 +85,7 @@ impl Entries {
                 // Entries that were compared before are skipped.
                 if read.as_ref().and_then(|read| read.entry(entry.index)) != Some((before, entry)) {
                     self.record(
-                        place,
+                        node,
                         (Log::Of(image.owner.cluster), entry.term, entry.index),
                         &entry.payload,
                         before,
@@ -96,14 +96,14 @@ impl Entries {
         }
     }
 
-    fn record(&mut self, place: Place, id: Id, payload: &[u8], before: Option<u64>) {
+    fn record(&mut self, node: NodeIndex, id: Id, payload: &[u8], before: Option<u64>) {
         let bytes = payload.iter().fold(1_u32, |hash, byte| {
             (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
         });
         let known = self.seen.entry(id).or_insert(Entry {
             bytes,
             before,
-            first: place,
+            first: node,
         });
         if known.bytes != bytes
             || (known.before.is_some() && before.is_some() && known.before != before)
@@ -112,7 +112,7 @@ impl Entries {
             violation!(
                 self.trace,
                 "log matching",
-                "{place} has another entry {id:?} than {first}"
+                "{node} has another entry {id:?} than {first}"
             );
         }
         known.before = known.before.or(before);

@@ -24,9 +24,9 @@ struct Observed {
 
 impl Identities {
     /// Checks all disks. `last` is the last entry that is known to be committed.
-    pub(crate) fn look(&mut self, cluster: &Cluster, last: Option<wal::LogId>) {
-        for (place, disk) in cluster.disks() {
-            let Some(image) = disk.platter() else {
+    pub(crate) fn check(&mut self, cluster: &Cluster, last: Option<wal::LogId>) {
+        for (node, disk) in cluster.disks() {
+            let Some(image) = disk.durable_image() else {
                 continue;
             };
             let id = image.owner.member;
@@ -38,7 +38,7 @@ impl Identities {
                 violation!(
                     cluster.trace,
                     "member identity",
-                    "{place} has the id {:x}, whose disk was lost",
+                    "{node} has the id {:x}, whose disk was lost",
                     id.get()
                 );
             }
@@ -49,7 +49,7 @@ impl Identities {
                 violation!(
                     cluster.trace,
                     "member identity",
-                    "{place} has lost {held:?}, which is committed"
+                    "{node} has lost {held:?}, which is committed"
                 );
             }
             let held = last.filter(|last| image.holds(*last)).or(held);

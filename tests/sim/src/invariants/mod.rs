@@ -13,12 +13,12 @@ use tokio::time::sleep;
 
 use crate::cluster::Cluster;
 
+pub(crate) mod bootstrapped_once;
 pub(crate) mod closed_port;
 mod committed;
 mod election_safety;
 mod equal_hash;
 pub(crate) mod fencing_tokens;
-pub(crate) mod founded_once;
 pub(crate) mod healthy_majority;
 mod leader_completeness;
 mod lease_keys;
@@ -31,14 +31,14 @@ pub(crate) mod stable_leader;
 pub(crate) mod stable_voters;
 
 /// Interval of the checks of members.
-const LOOK: Duration = Duration::from_millis(10);
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Number of these checks for each check of the voters. It must be small, because a member that
 /// gets its vote too early soon catches up.
 const VOTERS_EVERY: u32 = 5;
 
 /// Interval of the expensive checks.
-const LOOK_CLOSELY: Duration = Duration::from_millis(200);
+const CLOSE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Number of these checks for each comparison of all states. The comparison is the most expensive
 /// check, and a difference never disappears.
@@ -48,7 +48,7 @@ const COMPARE_EVERY: u32 = 5;
 pub(crate) struct Invariants {
     entries: Arc<Mutex<log_matching::Entries>>,
     committed: Arc<Mutex<committed::Committed>>,
-    _looking: JoinSet<()>,
+    _checks: JoinSet<()>,
 }
 
 impl Invariants {
@@ -73,9 +73,9 @@ impl Invariants {
         cluster
             .network
             .observe(Box::new(log_matching::EntryObserver(entries.clone())));
-        let mut looking = JoinSet::new();
-        looking.spawn(look(cluster.clone(), committed.clone()));
-        looking.spawn(look_closely(
+        let mut checks = JoinSet::new();
+        checks.spawn(check(cluster.clone(), committed.clone()));
+        checks.spawn(check_closely(
             cluster.clone(),
             entries.clone(),
             committed.clone(),
@@ -83,51 +83,51 @@ impl Invariants {
         Self {
             entries,
             committed,
-            _looking: looking,
+            _checks: checks,
         }
     }
 }
 
-async fn look(cluster: Cluster, committed: Arc<Mutex<committed::Committed>>) {
+async fn check(cluster: Cluster, committed: Arc<Mutex<committed::Committed>>) {
     let mut monotone = monotone::Monotone::new(cluster.trace.clone());
-    let mut founded = founded_once::Founded::new(cluster.trace.clone());
+    let mut bootstrapped = bootstrapped_once::Bootstrapped::new(cluster.trace.clone());
     let mut lease_keys = lease_keys::LeaseKeys::new(cluster.trace.clone());
     let mut voters = log_before_vote::Voters::default();
     for nth in 0_u32.. {
-        for (place, process) in cluster.processes() {
-            monotone.look(place, &process);
-            founded.look(place, &process);
-            lease_keys.look(place, &process).await;
+        for (node, process) in cluster.processes() {
+            monotone.check(node, &process);
+            bootstrapped.check(node, &process);
+            lease_keys.check(node, &process).await;
         }
         if nth.is_multiple_of(VOTERS_EVERY) {
             let last = committed.lock().last();
-            voters.look(&cluster, last);
+            voters.check(&cluster, last);
         }
-        sleep(LOOK).await;
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
-async fn look_closely(
+async fn check_closely(
     cluster: Cluster,
     entries: Arc<Mutex<log_matching::Entries>>,
     committed: Arc<Mutex<committed::Committed>>,
 ) {
     let mut identities = member_identity::Identities::default();
     for nth in 1_u32.. {
-        sleep(LOOK_CLOSELY).await;
-        committed.lock().look(&cluster);
+        sleep(CLOSE_CHECK_INTERVAL).await;
+        committed.lock().check(&cluster);
         let last = committed.lock().last();
-        identities.look(&cluster, last);
+        identities.check(&cluster, last);
         entries.lock().read(&cluster);
         if nth.is_multiple_of(COMPARE_EVERY) {
-            equal_hash::look(&cluster).await;
+            equal_hash::check(&cluster).await;
         }
     }
 }
 
 /// Conditions that must hold when all members have all entries.
 pub(crate) async fn at_the_end(cluster: &Cluster, invariants: &Invariants) {
-    invariants.committed.lock().look(cluster);
+    invariants.committed.lock().check(cluster);
     invariants.entries.lock().read(cluster);
-    equal_hash::look(cluster).await;
+    equal_hash::check(cluster).await;
 }

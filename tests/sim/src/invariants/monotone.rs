@@ -8,18 +8,18 @@ use consensus::SimProcess;
 
 use crate::cluster::Process;
 use crate::disk::Disk;
-use crate::network::Place;
+use crate::network::NodeIndex;
 use crate::trace::{Trace, violation};
 
 /// The observations of each member.
 pub(crate) struct Monotone {
     trace: Trace,
-    seen: BTreeMap<Place, Seen>,
+    seen: BTreeMap<NodeIndex, Seen>,
 }
 
 struct Seen {
     disk: Disk,
-    life: SimProcess,
+    incarnation: SimProcess,
     term: u64,
     committed: u64,
     applied: u64,
@@ -34,11 +34,11 @@ impl Monotone {
         }
     }
 
-    pub(crate) fn look(&mut self, place: Place, process: &Process) {
+    pub(crate) fn check(&mut self, node: NodeIndex, process: &Process) {
         let status = process.handle.status();
         let now = Seen {
             disk: process.disk.clone(),
-            life: process.life.clone(),
+            incarnation: process.incarnation.clone(),
             term: status.term.get(),
             committed: status.committed.get(),
             applied: status.applied.get(),
@@ -48,22 +48,22 @@ impl Monotone {
             violation!(
                 self.trace,
                 "monotone",
-                "{place} applied {} of {}",
+                "{node} applied {} of {}",
                 now.applied,
                 now.committed
             );
         }
-        if let Some(before) = self.seen.get(&place) {
+        if let Some(before) = self.seen.get(&node) {
             if now.term < before.term && now.disk.is(&before.disk) {
                 violation!(
                     self.trace,
                     "monotone",
-                    "the term of {place} fell from {} to {}",
+                    "the term of {node} fell from {} to {}",
                     before.term,
                     now.term
                 );
             }
-            let is_same_life = before.life.is(&now.life);
+            let is_same_incarnation = before.incarnation.is(&now.incarnation);
             let pairs = [
                 ("commit", before.committed, now.committed),
                 ("applied", before.applied, now.applied),
@@ -75,15 +75,15 @@ impl Monotone {
             ];
             for (what, before, now) in pairs
                 .into_iter()
-                .filter(|(_, before, now)| is_same_life && now < before)
+                .filter(|(_, before, now)| is_same_incarnation && now < before)
             {
                 violation!(
                     self.trace,
                     "monotone",
-                    "the {what} of {place} fell from {before} to {now}"
+                    "the {what} of {node} fell from {before} to {now}"
                 );
             }
         }
-        self.seen.insert(place, now);
+        self.seen.insert(node, now);
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::message::{Message, MessageObserver};
-use crate::network::Place;
+use crate::network::NodeIndex;
 use crate::trace::{Trace, violation};
 
 /// The granted votes: the candidate, by voter and term.
@@ -23,8 +23,8 @@ impl Votes {
 }
 
 impl MessageObserver for Votes {
-    fn sent(&mut self, from: Place, _to: Place, message: &Message<'_>) {
-        let Message::VoteAnswer(request, response) = message else {
+    fn sent(&mut self, from: NodeIndex, _to: NodeIndex, message: &Message<'_>) {
+        let Message::VoteResponse(request, response) = message else {
             return;
         };
         let Some(vote) = request.vote.as_ref().filter(|_| response.granted) else {

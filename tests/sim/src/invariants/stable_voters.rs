@@ -13,20 +13,20 @@ use crate::trace::violation;
 
 /// Time limit. A dead voter loses its vote after a minute by the leader's clock. All other changes
 /// take seconds.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Interval of the checks.
-const LOOK: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Waits until the voters are stable. This takes long only if a member has left for ever and
 /// another one can replace it.
-pub(crate) async fn look(cluster: &Cluster) {
+pub(crate) async fn check(cluster: &Cluster) {
     let rest = async {
         while !are_at_rest(cluster) {
-            sleep(LOOK).await;
+            sleep(CHECK_INTERVAL).await;
         }
     };
-    if timeout(PATIENCE, rest).await.is_err() {
+    if timeout(TIMEOUT, rest).await.is_err() {
         violation!(
             cluster.trace,
             "stable voters",

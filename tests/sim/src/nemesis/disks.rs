@@ -5,10 +5,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::Nemesis;
-use crate::cluster::Death;
-use crate::disk::Pace;
-use crate::invariants::founded_once;
-use crate::network::Place;
+use crate::cluster::ExitCause;
+use crate::disk::SyncSpeed;
+use crate::invariants::bootstrapped_once;
+use crate::network::NodeIndex;
 use crate::scenario::Scenario;
 use crate::trace::trace;
 
@@ -19,38 +19,38 @@ const LOSS_PAUSE: Duration = Duration::from_secs(2);
 impl Nemesis {
     /// Deletes the disks of a member before its restart, or returns them to an earlier state, or
     /// does nothing. To disable a fault, change its numbers to values that are never drawn.
-    pub(super) fn exchange_disks(&mut self, place: Place) {
+    pub(super) fn exchange_disks(&mut self, node: NodeIndex) {
         if self.scenario != Scenario::LostDisks || Instant::now() < self.next_loss {
             return;
         }
         match self.rng.between(0, 5) {
-            0 | 1 => self.lose_disks(place),
-            2..=4 => self.cluster.put_disks_back(place),
+            0 | 1 => self.lose_disks(node),
+            2..=4 => self.cluster.put_disks_back(node),
             _ => {}
         }
     }
 
     /// Deletes the disks of a member. The new one is sometimes slow, so the member copies the log
     /// for a while.
-    fn lose_disks(&mut self, place: Place) {
-        if self.cluster.can_spare(place) {
-            self.cluster.lose_disks(place);
+    fn lose_disks(&mut self, node: NodeIndex) {
+        if self.cluster.can_spare(node) {
+            self.cluster.lose_disks(node);
             self.next_loss = Instant::now() + LOSS_PAUSE;
             if self.rng.once_in(2)
-                && let Some(disk) = self.cluster.disk(place)
+                && let Some(disk) = self.cluster.disk(node)
             {
-                disk.set_pace(Pace::Steady(100, 400));
+                disk.set_pace(SyncSpeed::Steady(100, 400));
             }
         }
     }
 
     /// Makes one member lose its disks while all members begin the cluster. Another member asks it
-    /// so slowly that the answer comes after this loss. By then, the answers of the others are out
-    /// of date: they may have a cluster, but these two members do not get their calls.
-    pub(super) async fn disturb_founders(&mut self) {
-        let mut places = self.cluster.places();
-        self.rng.shuffle(&mut places);
-        let [late, victim, others @ ..] = &places[..] else {
+    /// so slowly that the response comes after this loss. By then, the responses of the others are
+    /// out of date: they may have a cluster, but these two members do not get their calls.
+    pub(super) async fn disturb_initial_members(&mut self) {
+        let mut nodes = self.cluster.nodes();
+        self.rng.shuffle(&mut nodes);
+        let [late, victim, others @ ..] = &nodes[..] else {
             return;
         };
         trace!(
@@ -61,7 +61,7 @@ impl Nemesis {
             .network
             .set(*late, *victim, |link| link.delay = (900, 970));
         sleep(Duration::from_millis(self.rng.between(400, 850))).await;
-        self.cluster.kill(*victim, Death::Killed);
+        self.cluster.kill(*victim, ExitCause::Killed);
         self.lose_disks(*victim);
         self.cluster.start(*victim);
         for other in others {
@@ -69,7 +69,7 @@ impl Nemesis {
             self.cut(*other, *victim);
         }
         sleep(Duration::from_millis(self.rng.between(500, 1500))).await;
-        founded_once::look_at_founders(&self.cluster);
+        bootstrapped_once::check_initial_members(&self.cluster);
         self.repair();
     }
 }

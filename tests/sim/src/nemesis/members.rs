@@ -9,7 +9,7 @@ use super::Nemesis;
 
 impl Nemesis {
     /// Selects a fault. To disable a fault, change its numbers to values that are never drawn.
-    pub(super) fn harm_a_member(&mut self) {
+    pub(super) fn inject_member_fault(&mut self) {
         match self.rng.between(0, 7) {
             0..=3 => self.pause(),
             4 | 5 if self.scenario.allows_lost_store() => self.lose_a_store(),
@@ -22,7 +22,7 @@ impl Nemesis {
     /// longer than an election, or longer than a lease.
     fn pause(&mut self) {
         let victims = if self.rng.once_in(4) {
-            self.cluster.places()
+            self.cluster.nodes()
         } else {
             vec![self.victim()]
         };
@@ -36,11 +36,11 @@ impl Nemesis {
     /// Kills a member, and deletes or damages its store. It is always the same member, because the
     /// stores of the others must keep what the logs no longer have.
     fn lose_a_store(&mut self) {
-        let [victim, _, ..] = &self.cluster.places()[..] else {
+        let [victim, _, ..] = &self.cluster.nodes()[..] else {
             return;
         };
-        let death = self.death();
-        self.cluster.kill(*victim, death);
+        let exit_cause = self.exit_cause();
+        self.cluster.kill(*victim, exit_cause);
         self.cluster.lose_store(*victim, self.rng.index(2));
     }
 

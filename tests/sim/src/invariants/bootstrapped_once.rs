@@ -7,16 +7,16 @@ use std::collections::BTreeSet;
 use model::ClusterId;
 
 use crate::cluster::{Cluster, Process};
-use crate::network::Place;
+use crate::network::NodeIndex;
 use crate::trace::{Trace, violation};
 
 /// The clusters that have had a leader.
-pub(crate) struct Founded {
+pub(crate) struct Bootstrapped {
     trace: Trace,
     led: BTreeSet<ClusterId>,
 }
 
-impl Founded {
+impl Bootstrapped {
     pub(crate) fn new(trace: Trace) -> Self {
         Self {
             trace,
@@ -24,7 +24,7 @@ impl Founded {
         }
     }
 
-    pub(crate) fn look(&mut self, place: Place, process: &Process) {
+    pub(crate) fn check(&mut self, node: NodeIndex, process: &Process) {
         let cluster = process.handle.header().cluster_id;
         if process.handle.status().leader.is_some()
             && self.led.insert(cluster)
@@ -33,7 +33,7 @@ impl Founded {
             violation!(
                 self.trace,
                 "founded once",
-                "{place} is in a cluster beside another one: {:x?}",
+                "{node} is in a cluster beside another one: {:x?}",
                 self.led
             );
         }
@@ -42,7 +42,7 @@ impl Founded {
 
 /// Checks that members with equal lists of first members have not begun several clusters, not even
 /// one without a leader.
-pub(crate) fn look_at_founders(cluster: &Cluster) {
+pub(crate) fn check_initial_members(cluster: &Cluster) {
     let begun: BTreeSet<_> = cluster
         .processes()
         .iter()

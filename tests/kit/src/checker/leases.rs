@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use super::Violation;
 use super::history::{
-    Answer, Consistency, Done, History, Instant, KeyValue, LeaseCall, LeaseOutcome, LeaseRecord,
-    Outcome, Revision,
+    Consistency, Done, History, Instant, KeyValue, LeaseCall, LeaseOutcome, LeaseRecord, Outcome,
+    Response, Revision,
 };
 use super::log::Log;
 use super::serial::Replay;
@@ -31,20 +31,20 @@ pub(crate) fn check(
         .unwrap_or(0);
     for (lease, records) in by_lease {
         let ended = replay.lease_ends.get(&lease).copied();
-        let life = Life {
+        let timeline = LeaseTimeline {
             lease,
             records,
             ended,
             seen_to_end: ended.and_then(|revision| log.first_seen(revision)),
         };
         let found = [
-            life.early(),
-            life.risen(),
-            life.late(end, history.lease_slack, replay),
-            life.written_after(log),
+            timeline.early(),
+            timeline.risen(),
+            timeline.late(end, history.lease_slack, replay),
+            timeline.written_after(log),
         ];
-        let shown = life
-            .told_gone()
+        let shown = timeline
+            .reported_gone()
             .and_then(|gone| shown_after(history, lease, gone));
         let found = found.into_iter().flatten().chain(shown);
         violations.extend(found.map(|what| Violation {
@@ -55,7 +55,7 @@ pub(crate) fn check(
 }
 
 /// The facts about one lease.
-struct Life<'a> {
+struct LeaseTimeline<'a> {
     lease: i64,
     records: Vec<&'a LeaseRecord>,
     /// The revision that deleted its keys.
@@ -64,9 +64,9 @@ struct Life<'a> {
     seen_to_end: Option<Instant>,
 }
 
-impl Life<'_> {
+impl LeaseTimeline<'_> {
     /// Returns the time at which a client first learned that the lease has ended.
-    fn told_gone(&self) -> Option<Instant> {
+    fn reported_gone(&self) -> Option<Instant> {
         let gone = self
             .records
             .iter()
@@ -76,7 +76,10 @@ impl Life<'_> {
 
     /// Returns the time at which a client or a watcher first learned of the end.
     fn known_gone(&self) -> Option<Instant> {
-        self.told_gone().into_iter().chain(self.seen_to_end).min()
+        self.reported_gone()
+            .into_iter()
+            .chain(self.seen_to_end)
+            .min()
     }
 
     /// Returns the violation if the lease ended although an acknowledged renewal was still valid.
@@ -152,8 +155,8 @@ impl Life<'_> {
 /// Returns the violation if a linearizable read found a key of the lease after a client had learned
 /// of the end.
 fn shown_after(history: &History, lease: i64, gone: Instant) -> Option<String> {
-    let shows = |answer: &Answer| {
-        answer
+    let shows = |response: &Response| {
+        response
             .results
             .iter()
             .flat_map(shown)
@@ -162,7 +165,7 @@ fn shown_after(history: &History, lease: i64, gone: Instant) -> Option<String> {
     let shown = history.records.iter().find(|record| {
         record.called > gone
             && record.request.consistency == Consistency::Linearizable
-            && matches!(&record.outcome, Outcome::Answered(answer) if shows(answer))
+            && matches!(&record.outcome, Outcome::Completed(response) if shows(response))
     })?;
     Some(format!(
         "was gone at {gone} us, but a request at {} still finds a key of it",

@@ -3,11 +3,13 @@
 
 use std::path::PathBuf;
 
+use rustix::process::Signal;
+
 use super::members::Cluster;
 use super::run::Run;
 
 /// Log message of a member after the cluster has changed to the next level.
-const MOVED: &str = "the cluster is at level 2 now";
+const MOVED: &str = "the cluster version is 2 now";
 
 /// Returns the program of the release before the one under test.
 fn previous() -> Option<PathBuf> {
@@ -21,8 +23,8 @@ fn previous() -> Option<PathBuf> {
 /// Ends a member, and starts `program` on its data.
 async fn exchange(run: &mut Run, number: usize, program: Option<PathBuf>) {
     let member = &mut run.cluster.members[number];
-    member.signal("TERM");
-    assert!(member.ended().await.success(), "{}", member.said());
+    member.signal(Signal::TERM);
+    assert!(member.ended().await.success(), "{}", member.output());
     member.program = program;
     run.progress(30).await;
     run.cluster.start_member(number);
@@ -31,7 +33,7 @@ async fn exchange(run: &mut Run, number: usize, program: Option<PathBuf>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_is_updated_member_by_member_and_can_go_back_until_its_level_rises() {
+async fn a_cluster_is_updated_member_by_member_and_can_go_back_until_its_cluster_version_rises() {
     let mut cluster = Cluster::prepare(3, 0, &[]).await;
     for number in 0..3 {
         cluster.members[number].program = previous();
@@ -45,12 +47,12 @@ async fn a_cluster_is_updated_member_by_member_and_can_go_back_until_its_level_r
         }
     }
     for member in &run.cluster.members {
-        assert_eq!(member.has_said(MOVED), 0, "the level has risen too early");
+        assert_eq!(member.has_logged(MOVED), 0, "the level has risen too early");
     }
     for member in &run.cluster.members {
         run.cluster
             .until("the next level", async || {
-                (member.has_said(MOVED) > 0).then_some(())
+                (member.has_logged(MOVED) > 0).then_some(())
             })
             .await;
     }
@@ -62,9 +64,9 @@ async fn a_cluster_is_updated_member_by_member_and_can_go_back_until_its_level_r
     let member = &mut run.cluster.members[0];
     assert!(!member.ended().await.success());
     assert!(
-        member.has_said("these data are at level 2; this build") > 0,
+        member.has_logged("these data are at version 2; this build") > 0,
         "{}",
-        member.said()
+        member.output()
     );
     member.program = None;
     run.cluster.start_member(0);

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use super::Violation;
 use super::history::{
-    Answer, Consistency, Done, History, Instant, KeyValue, Op, Outcome, Record, Test,
+    Consistency, Done, History, Instant, KeyValue, Op, Outcome, Record, Response, Test,
 };
 
 /// Largest number of states that the search visits for one key. More is a failure. The limit is far
@@ -28,7 +28,7 @@ type Value<'a> = Option<&'a str>;
 #[derive(Clone, Debug)]
 struct Step<'a> {
     called: Instant,
-    /// Time of the answer. None if the outcome is unknown: the step may happen at any time, or
+    /// Time of the response. None if the outcome is unknown: the step may happen at any time, or
     /// never.
     returned: Option<Instant>,
     /// The required previous value. None if it is unknown.
@@ -78,16 +78,16 @@ fn leased_keys(history: &History) -> BTreeSet<&str> {
 /// Returns the effect of a request on each of its keys.
 fn steps(record: &Record) -> Vec<(&str, Step<'_>)> {
     match &record.outcome {
-        Outcome::Answered(answer) if record.request.consistency == Consistency::Linearizable => {
-            answered(record, answer)
+        Outcome::Completed(response) if record.request.consistency == Consistency::Linearizable => {
+            completed(record, response)
         }
-        Outcome::Answered(_) | Outcome::Refused => Vec::new(),
+        Outcome::Completed(_) | Outcome::Refused => Vec::new(),
         Outcome::Unknown => unknown(record),
     }
 }
 
-fn answered<'a>(record: &'a Record, answer: &'a Answer) -> Vec<(&'a str, Step<'a>)> {
-    let branch = if answer.passed {
+fn completed<'a>(record: &'a Record, response: &'a Response) -> Vec<(&'a str, Step<'a>)> {
+    let branch = if response.passed {
         &record.request.then
     } else {
         &record.request.otherwise
@@ -99,7 +99,7 @@ fn answered<'a>(record: &'a Record, answer: &'a Answer) -> Vec<(&'a str, Step<'a
         becomes,
     };
     let mut steps = Vec::new();
-    for (op, done) in branch.iter().zip(&answer.results) {
+    for (op, done) in branch.iter().zip(&response.results) {
         match (op, done) {
             (Op::Put { key, value, .. }, Done::Put(before)) => {
                 steps.push((
@@ -235,7 +235,7 @@ fn search(steps: &[Step<'_>]) -> Result<(), String> {
             );
         }
         if visited.len() > STATES_MAX {
-            return Err(format!("no answer within {STATES_MAX} states: {stuck}"));
+            return Err(format!("no response within {STATES_MAX} states: {stuck}"));
         }
     }
     if steps.iter().all(|step| step.returned.is_none()) {

@@ -9,7 +9,7 @@ use super::history::{Event, Instant, Revision, WatchRecord};
 
 /// All received revisions.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Log {
+pub struct Log {
     revisions: BTreeMap<Revision, Seen>,
 }
 
@@ -23,7 +23,7 @@ struct Seen {
 impl Log {
     /// Joins the records of all watchers of the whole store. Missing revisions are violations, and
     /// so are different events at the same revision.
-    pub(crate) fn of(watches: &[WatchRecord]) -> (Self, Vec<Violation>) {
+    pub fn of(watches: &[WatchRecord]) -> (Self, Vec<Violation>) {
         let mut log = Self::default();
         let mut violations = Vec::new();
         for watch in watches.iter().filter(|watch| watch.prefix.is_empty()) {
@@ -74,26 +74,26 @@ impl Log {
     }
 
     /// Returns the events of a revision. Empty if no watcher has received it.
-    pub(crate) fn events(&self, revision: Revision) -> &[Event] {
+    pub fn events(&self, revision: Revision) -> &[Event] {
         self.revisions
             .get(&revision)
             .map_or(&[], |seen| &seen.events)
     }
 
     /// Returns the time when a watcher first received a revision.
-    pub(crate) fn first_seen(&self, revision: Revision) -> Option<Instant> {
+    pub fn first_seen(&self, revision: Revision) -> Option<Instant> {
         self.revisions.get(&revision).map(|seen| seen.first)
     }
 
     /// Returns all events, ordered by revision.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Revision, &[Event])> {
+    pub fn iter(&self) -> impl Iterator<Item = (Revision, &[Event])> {
         self.revisions
             .iter()
             .map(|(revision, seen)| (*revision, seen.events.as_slice()))
     }
 
     /// Returns the last revision. It is 1 if the store is empty.
-    pub(crate) fn head(&self) -> Revision {
+    pub fn head(&self) -> Revision {
         self.revisions
             .last_key_value()
             .map_or(1, |(revision, _)| *revision)

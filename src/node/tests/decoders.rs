@@ -4,6 +4,7 @@
 //! A decoder must not panic, and must not allocate memory without a bound: the allocator refuses
 //! more than [`MEMORY_MAX`], which ends the test.
 
+use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use model::{Identity, Proposal};
 use prost::Message;
 use proto::quoratepb::{SnapshotChunk, SnapshotHead};
 use recipes::testing::MemoryLedger;
+use testkit::{Edits, ProposalLog};
 use wal::{Access, Entry, Fs, Log, Options, SimFs, State};
 
 /// Maximum memory of all decoders together, in bytes. Inputs have at most 64 KiB.
@@ -33,6 +35,15 @@ fn tagged(head: &[u8], decodes: impl Fn(Bytes) -> bool) -> Vec<Vec<u8>> {
         .collect()
 }
 
+/// Returns proposals of real members. Unlike zeros, their fields pass the checks of their commands.
+fn recorded() -> impl Iterator<Item = Proposal> {
+    ProposalLog::paths()
+        .into_iter()
+        .flat_map(|path| ProposalLog::read(&path).proposals)
+        .filter(|proposal| !proposal.is_empty())
+        .map(|proposal| Proposal::decode(proposal).expect("a valid proposal"))
+}
+
 #[test]
 fn proposals_fuzzed() {
     let empty = Proposal {
@@ -44,46 +55,39 @@ fn proposals_fuzzed() {
     };
     // Removes the command: an empty recipe has a tag of one byte, and a length of four bytes.
     let encoded = empty.encode();
-    let good = tagged(&encoded[..encoded.len() - 5], |input| {
+    let mut good = tagged(&encoded[..encoded.len() - 5], |input| {
         Proposal::decode(input).is_ok()
     });
-    fuzz::run("proposals", good, |input| {
-        let _ = Proposal::id_of(input);
-        match Proposal::decode(Bytes::copy_from_slice(input)) {
-            Ok(proposal) => {
-                assert_eq!(
-                    proposal.encode(),
-                    input,
-                    "another form of the same proposal is taken"
-                );
-                format!("{:?}", proposal.command)
+    good.extend(recorded().map(|proposal| proposal.encode().to_vec()));
+    bolero::check!()
+        .with_generator(Edits::of(good))
+        .for_each(|input| {
+            let _ = Proposal::id_of(input);
+            if let Ok(proposal) = Proposal::decode(Bytes::copy_from_slice(input)) {
+                assert_eq!(proposal.encode(), input[..], "a proposal has one encoding");
             }
-            Err(error) => error.to_string(),
-        }
-    });
+        });
 }
 
 #[test]
 fn commands_of_recipes_fuzzed() {
-    let good = tagged(&[], |input| recipes::Command::decode(input).is_ok());
-    fuzz::run(
-        "commands of recipes",
-        good,
-        |input| match recipes::Command::decode(Bytes::copy_from_slice(input)) {
-            Ok(command) => {
-                assert_eq!(
-                    command.encode(),
-                    input,
-                    "another form of the same command is taken"
-                );
-                match command.check() {
-                    Ok(()) => format!("{:?}", MemoryLedger::default().apply(&command)),
-                    Err(invalid) => format!("{invalid} {command:?}"),
-                }
+    let mut good = tagged(&[], |input| recipes::Command::decode(input).is_ok());
+    for proposal in recorded() {
+        if let model::Command::Recipe(command) = proposal.command {
+            good.push(command.to_vec());
+        }
+    }
+    bolero::check!()
+        .with_generator(Edits::of(good))
+        .for_each(|input| {
+            let Ok(command) = recipes::Command::decode(Bytes::copy_from_slice(input)) else {
+                return;
+            };
+            assert_eq!(command.encode(), input[..], "a command has one encoding");
+            if command.check().is_ok() {
+                let _ = MemoryLedger::default().apply(&command);
             }
-            Err(error) => error.to_string(),
-        },
-    );
+        });
 }
 
 /// Writes a log with a few entries and states. Returns it with the path of its only segment.
@@ -129,25 +133,21 @@ fn segments_of_the_log_fuzzed() {
     let dir = Path::new("/log");
     let (fs, segment) = log(dir);
     let good = fs.bytes(&segment).expect("the segment");
-    fuzz::run("segments of the log", vec![good], |input| {
-        let fs = fs.fork();
-        fs.edit(&segment, |bytes| *bytes = input.to_vec());
-        let dumped = wal::dump(&fs, dir, &mut std::io::sink())
-            .map_or_else(|error| error.to_string(), |()| "dumped".to_owned());
-        match Log::open(Arc::new(fs.clone()), dir, Options::default()) {
-            Ok((log, recovered)) => {
-                let reader = log.reader();
-                for read in reader
-                    .read(reader.range(), usize::MAX)
-                    .expect("what was opened is read")
-                {
-                    assert_eq!(read, entry(read.index), "an entry that was never written");
-                }
-                format!("{dumped} {:?}", recovered.torn)
+    let fs = AssertUnwindSafe(fs);
+    bolero::check!()
+        .with_generator(Edits::of([good]))
+        .for_each(|input| {
+            let fs = fs.fork();
+            fs.edit(&segment, |bytes| *bytes = input.to_vec());
+            let _ = wal::dump(&fs, dir, &mut std::io::sink());
+            let Ok((log, _)) = Log::open(Arc::new(fs), dir, Options::default()) else {
+                return;
+            };
+            let reader = log.reader();
+            for read in reader.read(reader.range(), usize::MAX).expect("entries") {
+                assert_eq!(read, entry(read.index), "an entry that was never written");
             }
-            Err(error) => format!("{dumped} {error}"),
-        }
-    });
+        });
     assert!(
         fs.open(&segment, Access::Read).is_ok(),
         "the original is left alone"
@@ -172,34 +172,24 @@ fn frames_of_a_snapshot_fuzzed() {
     for frame in &frames {
         frame.encode_length_delimited(&mut good).expect("room");
     }
-    fuzz::run("frames of a snapshot", vec![good.to_vec()], |input| {
-        let mut rest = Bytes::copy_from_slice(input);
-        let mut chunks = Vec::new();
-        while !rest.is_empty() {
-            match SnapshotChunk::decode_length_delimited(&mut rest) {
-                Ok(chunk) => chunks.push(chunk),
-                Err(error) => return error.to_string(),
+    bolero::check!()
+        .with_generator(Edits::of([good]))
+        .for_each(|input| {
+            let mut rest = Bytes::copy_from_slice(input);
+            let mut chunks = Vec::new();
+            while !rest.is_empty() {
+                let Ok(chunk) = SnapshotChunk::decode_length_delimited(&mut rest) else {
+                    return;
+                };
+                chunks.push(chunk);
             }
-        }
-        let (head, pieces) = match ready(transport::read_snapshot(stream::iter(chunks).boxed())) {
-            Ok(read) => read,
-            Err(error) => return error.to_string(),
-        };
-        let mut survey = snapshot_check();
-        let pieces: Vec<_> = ready(pieces.collect());
-        let said: Vec<_> = pieces
-            .into_iter()
-            .map(|piece| match piece {
-                Ok(piece) => survey
-                    .read(&piece)
-                    .map_or_else(|fault| fault.to_string(), |()| "read".to_owned()),
-                Err(error) => error.to_string(),
-            })
-            .collect();
-        format!("{:?} {said:?}", head.vote.is_some())
-    });
-}
-
-fn snapshot_check() -> state::SnapshotCheck {
-    state::SnapshotCheck::default()
+            let chunks = stream::iter(chunks).boxed();
+            let Ok((_, pieces)) = ready(transport::read_snapshot(chunks)) else {
+                return;
+            };
+            let mut check = state::SnapshotCheck::default();
+            for piece in ready(pieces.collect::<Vec<_>>()).into_iter().flatten() {
+                let _ = check.read(&piece);
+            }
+        });
 }

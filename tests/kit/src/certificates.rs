@@ -1,4 +1,4 @@
-//! Authority in a folder, and certificates from it.
+//! Certificates and keys for tests.
 
 use std::fs;
 use std::path::PathBuf;
@@ -10,29 +10,34 @@ use rcgen::{
 use tempfile::TempDir;
 use time::{Duration, OffsetDateTime};
 
-use crate::{Callers, Client, Policy, Server, Trust};
+/// An RSA private key in PEM. It is a file because ring cannot generate RSA keys.
+pub const RSA_KEY: &str = include_str!("rsa.pem");
 
 /// Validity of a certificate.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Validity {
+pub enum Validity {
+    /// It is valid.
     Now,
+    /// It has expired.
     Past,
+    /// It is not valid yet.
     Future,
 }
 
-/// An authority for the host `localhost`, with `ca.pem` and `ca.key`, and the files that it signed.
-pub(crate) struct Authority {
+/// A CA for the host `localhost`, with `ca.pem` and `ca.key`, and the files that it signed.
+pub struct Ca {
     folder: TempDir,
     issuer: Issuer<'static, KeyPair>,
 }
 
-impl Authority {
-    pub(crate) fn new() -> Self {
+impl Ca {
+    /// Creates a CA with a new key in a temporary folder.
+    pub fn generate() -> Self {
         Self::with(|_| {})
     }
 
-    /// An authority with parameters that `change` has changed.
-    pub(crate) fn with(change: impl FnOnce(&mut CertificateParams)) -> Self {
+    /// A CA with parameters that `change` has changed.
+    pub fn with(change: impl FnOnce(&mut CertificateParams)) -> Self {
         let folder = TempDir::new().expect("a folder");
         let mut params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
         params.distinguished_name.push(DnType::CommonName, "ca");
@@ -40,7 +45,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         change(&mut params);
         let key = KeyPair::generate().expect("a key");
-        let certificate = params.self_signed(&key).expect("an authority");
+        let certificate = params.self_signed(&key).expect("a CA");
         fs::write(folder.path().join("ca.pem"), certificate.pem()).expect("written");
         fs::write(folder.path().join("ca.key"), key.serialize_pem()).expect("written");
         Self {
@@ -49,18 +54,29 @@ impl Authority {
         }
     }
 
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
+    /// Returns the path of a file in the folder.
+    pub fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
     /// Writes `NAME.pem` and `NAME.key`: a certificate for the host `localhost` and the common name
     /// `NAME`.
-    pub(crate) fn sign(&self, name: &str, serial: u64, validity: Validity) {
+    pub fn sign(&self, name: &str, serial: u64, validity: Validity) {
         self.sign_with(name, serial, validity, |_| {});
     }
 
-    /// Does the same, with parameters that `change` has changed.
-    pub(crate) fn sign_with(
+    /// Writes `NAME.pem` and `NAME.key`: a valid certificate for a DNS name or an IP address.
+    pub fn sign_for_host(&self, name: &str, host: &str) {
+        let names = CertificateParams::new([host.to_owned()])
+            .expect("a host")
+            .subject_alt_names;
+        self.sign_with(name, 1, Validity::Now, |params| {
+            params.subject_alt_names = names
+        });
+    }
+
+    /// Like [`Self::sign`], with parameters that `change` has changed.
+    pub fn sign_with(
         &self,
         name: &str,
         serial: u64,
@@ -84,13 +100,13 @@ impl Authority {
         fs::write(self.path(&format!("{name}.pem")), certificate.pem()).expect("written");
     }
 
-    /// Writes `NAME.pem` and `NAME.key`: a certificate of an intermediate authority's client. The
-    /// chain has the certificate of that authority at this place, counted from 1, after unrelated
-    /// ones. `change` changes the parameters of that authority.
-    pub(crate) fn sign_by_intermediate(
+    /// Writes `NAME.pem` and `NAME.key`: a certificate of an intermediate CA's client. The
+    /// chain has the certificate of that CA at this position, counted from 1, after unrelated
+    /// ones. `change` changes the parameters of that CA.
+    pub fn sign_by_intermediate(
         &self,
         name: &str,
-        place: usize,
+        position: usize,
         change: impl FnOnce(&mut CertificateParams),
     ) {
         let mut params = CertificateParams::default();
@@ -114,7 +130,7 @@ impl Authority {
             .self_signed(&key)
             .expect("a certificate")
             .pem()
-            .repeat(place - 1);
+            .repeat(position - 1);
         fs::write(self.path(&format!("{name}.key")), key.serialize_pem()).expect("written");
         fs::write(
             self.path(&format!("{name}.pem")),
@@ -124,7 +140,7 @@ impl Authority {
     }
 
     /// Writes `crl.pem` and `crl.der`, which revoke the certificates with these numbers.
-    pub(crate) fn revoke(&self, serials: &[u64]) {
+    pub fn revoke(&self, serials: &[u64]) {
         let now = OffsetDateTime::now_utc();
         let revoked = |serial: &u64| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
@@ -144,40 +160,20 @@ impl Authority {
         fs::write(self.path("crl.pem"), list.pem().expect("PEM")).expect("written");
         fs::write(self.path("crl.der"), list.der().as_ref()).expect("written");
     }
+}
 
-    /// Returns a server with the certificate of `name`.
-    pub(crate) fn server(&self, name: &str, callers: Callers) -> Server {
-        Server {
-            cert: self.path(&format!("{name}.pem")),
-            key: self.path(&format!("{name}.key")),
-            callers,
-            policy: Policy::default(),
-            protocols: &["h2", "http/1.1"],
-        }
-    }
-
-    /// Callers with a certificate of this authority.
-    pub(crate) fn certified(&self) -> Callers {
-        Callers::Certified {
-            trusted_ca: self.path("ca.pem"),
-            crl: None,
-            allowed: Vec::new(),
-            names_user: true,
-        }
-    }
-
-    /// Returns a client with the certificate of `name`, or without a certificate.
-    pub(crate) fn client(&self, name: Option<&str>) -> Client {
-        Client {
-            identity: name.map(|name| {
-                (
-                    self.path(&format!("{name}.pem")),
-                    self.path(&format!("{name}.key")),
-                )
-            }),
-            trust: Trust::Authorities(self.path("ca.pem")),
-            policy: Policy::default(),
-            protocols: &["h2"],
-        }
-    }
+/// Returns a certificate that is its own CA, as `openssl req -x509` creates it, and its key.
+/// Both are PEM.
+pub fn self_signed(common_name: &str) -> (String, String) {
+    let mut params = CertificateParams::new(["127.0.0.1", "127.0.0.11"].map(str::to_owned))
+        .expect("two addresses");
+    params
+        .distinguished_name
+        .push(DnType::CommonName, common_name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let key = KeyPair::generate().expect("a key");
+    (
+        params.self_signed(&key).expect("a certificate").pem(),
+        key.serialize_pem(),
+    )
 }

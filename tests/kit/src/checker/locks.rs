@@ -10,7 +10,7 @@ use super::history::{History, Hold, Revision};
 use super::log::Log;
 
 /// Compares every hold with the log and with the other holds of the same lock.
-pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation>) {
+pub fn check(history: &History, log: &Log, violations: &mut Vec<Violation>) {
     let mut by_lock: BTreeMap<&str, Vec<&Hold>> = BTreeMap::new();
     for hold in &history.holds {
         by_lock.entry(&hold.prefix).or_default().push(hold);
@@ -18,9 +18,9 @@ pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation
     check_guarded(history, log, violations);
     for (prefix, mut holds) in by_lock {
         let claims = Claim::all(prefix, log);
-        let unfounded = holds.iter().filter_map(|hold| unfounded(hold, &claims));
+        let unjustified = holds.iter().filter_map(|hold| unjustified(hold, &claims));
         let taken = holds.iter().filter_map(|hold| taken(hold, &claims, log));
-        let found = unfounded.chain(taken);
+        let found = unjustified.chain(taken);
         violations.extend(found.map(|what| Violation {
             check: "lock",
             what: format!("{prefix}: {what}"),
@@ -103,7 +103,7 @@ impl<'a> Claim<'a> {
 }
 
 /// Returns the violation if the claim was not the oldest one at the revision of the grant.
-fn unfounded(hold: &Hold, claims: &[Claim<'_>]) -> Option<String> {
+fn unjustified(hold: &Hold, claims: &[Claim<'_>]) -> Option<String> {
     let oldest = claims
         .iter()
         .filter(|claim| claim.exists_at(hold.revision))

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 const PORTS: std::ops::Range<u16> = 16_000..32_000;
 
 /// Returns an unused port. No other process gets it by chance later.
-pub(crate) fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let spread = u16::try_from(std::process::id() % 199).expect("a small number") * 80;
     loop {

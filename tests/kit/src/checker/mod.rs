@@ -4,30 +4,32 @@
 //! with every message, leases, and locks. [`check`] returns all violations of five guarantees. Each
 //! has its own file:
 //!
-//! - [`serial`]: strict serializability. Every answer equals that of a replay of the store's log at
-//!   the answer's revision, and revisions respect real time. This takes O(n log n), because the
+//! - `serial`: strict serializability. Every answer equals that of a replay of the store's log at
+//!   the response's revision, and revisions respect real time. This takes O(n log n), because the
 //!   revisions show the order;
-//! - [`linear`]: linearizability of each key by its values. It ignores revisions, so it is an
+//! - `linear`: linearizability of each key by its values. It ignores revisions, so it is an
 //!   independent check;
-//! - [`watching`]: watchers receive all events once, in order, and none before the requested
+//! - `watching`: watchers receive all events once, in order, and none before the requested
 //!   revision;
-//! - [`leases`]: a lease is valid for its TTL after each acknowledged renewal. Its end deletes its
+//! - `leases`: a lease is valid for its TTL after each acknowledged renewal. Its end deletes its
 //!   keys, and it never returns;
-//! - [`locks`]: tokens rise, the claim of a holder is the oldest one and stays, and no two clients
+//! - `locks`: tokens rise, the claim of a holder is the oldest one and stays, and no two clients
 //!   hold a lock at the same time.
 //!
 //! The log comes from watchers of the whole store. The checks also find acknowledged writes that it
 //! lacks. This code uses no clock and no tasks, so tests with real processes and the simulation
 //! share it.
 
-pub(crate) mod history;
-pub(crate) mod leases;
-pub(crate) mod linear;
-pub(crate) mod locks;
-pub(crate) mod log;
-pub(crate) mod model;
-pub(crate) mod serial;
-pub(crate) mod watching;
+pub mod history;
+mod leases;
+mod linear;
+pub mod locks;
+pub mod log;
+mod model;
+mod serial;
+#[cfg(test)]
+mod tests;
+mod watching;
 
 use std::fmt;
 
@@ -36,11 +38,11 @@ use log::Log;
 
 /// A violation of a guarantee.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Violation {
+pub struct Violation {
     /// Name of the check that found it.
-    pub(crate) check: &'static str,
+    pub check: &'static str,
     /// The observed and the expected behaviour.
-    pub(crate) what: String,
+    pub what: String,
 }
 
 impl fmt::Display for Violation {
@@ -50,7 +52,7 @@ impl fmt::Display for Violation {
 }
 
 /// Returns all violations in a history.
-pub(crate) fn check(history: &History) -> Vec<Violation> {
+pub fn check(history: &History) -> Vec<Violation> {
     let (log, mut violations) = Log::of(&history.watches);
     let replay = serial::check(history, &log, &mut violations);
     linear::check(history, &mut violations);

@@ -1,7 +1,7 @@
 //! Checks strict serializability by revisions. It replays the log once, and compares every answer
 //! with the model.
 //!
-//! - An answer at revision r belongs to the write of r, or to a request that changed nothing. The
+//! - A response at revision r belongs to the write of r, or to a request that changed nothing. The
 //!   first must equal the result of the model on the state before r, the second the result on the
 //!   state at r.
 //! - Every revision of the log is one acknowledged write, one write with an unknown outcome, or the
@@ -33,14 +33,17 @@ pub(crate) struct Replay {
 
 /// Compares all records with the log.
 pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation>) -> Replay {
-    let told = Told::of(history);
+    let observed = ObservedRevisions::of(history);
     let mut by_revision: BTreeMap<Revision, Vec<&Record>> = BTreeMap::new();
     for record in &history.records {
-        if let Outcome::Answered(answer) = &record.outcome {
-            by_revision.entry(answer.revision).or_default().push(record);
+        if let Outcome::Completed(response) = &record.outcome {
+            by_revision
+                .entry(response.revision)
+                .or_default()
+                .push(record);
         }
     }
-    let mut unknown = Unknown::of(history, &told);
+    let mut unknown = Unknown::of(history, &observed);
     let mut replay = Replay::default();
     for revision in 1..=log.head() {
         let events = log.events(revision);
@@ -53,7 +56,12 @@ pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation
             {
                 Some(owner) => {
                     let record = records.swap_remove(owner);
-                    check_time(record, revision, told.before(record.called) + 1, violations);
+                    check_time(
+                        record,
+                        revision,
+                        observed.before(record.called) + 1,
+                        violations,
+                    );
                 }
                 None => explain(
                     revision,
@@ -69,7 +77,7 @@ pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation
         for record in records {
             check_unchanging(&replay.last, record, violations);
             if record.request.consistency == Consistency::Linearizable {
-                check_time(record, revision, told.before(record.called), violations);
+                check_time(record, revision, observed.before(record.called), violations);
             }
         }
     }
@@ -84,28 +92,28 @@ pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation
 
 /// Whether a record is the write of a revision.
 fn made(before: &State, record: &Record, events: &[Event]) -> bool {
-    let Outcome::Answered(answer) = &record.outcome else {
+    let Outcome::Completed(response) = &record.outcome else {
         return false;
     };
-    let (expected, expected_events) = before.answer(&record.request, answer.revision);
-    expected == *answer && same(&expected_events, events)
+    let (expected, expected_events) = before.respond(&record.request, response.revision);
+    expected == *response && same(&expected_events, events)
 }
 
-/// Checks an answer that made no revision: it must equal the result on the state at its revision,
+/// Checks a response that made no revision: it must equal the result on the state at its revision,
 /// and the request must not change that state.
 fn check_unchanging(state: &State, record: &Record, violations: &mut Vec<Violation>) {
-    let Outcome::Answered(answer) = &record.outcome else {
+    let Outcome::Completed(response) = &record.outcome else {
         return;
     };
-    let (expected, changes) = state.answer(&record.request, answer.revision);
+    let (expected, changes) = state.respond(&record.request, response.revision);
     if !changes.is_empty() {
         violations.push(violation(format!(
-            "{:?} was acknowledged with {answer:?}, but that is not what the log has at that revision",
+            "{:?} was acknowledged with {response:?}, but that is not what the log has at that revision",
             record.request
         )));
-    } else if expected != *answer {
+    } else if expected != *response {
         violations.push(violation(format!(
-            "{:?} was told {answer:?}, but the log says {expected:?}",
+            "{:?} was told {response:?}, but the log says {expected:?}",
             record.request
         )));
     }
@@ -141,7 +149,7 @@ fn check_events(before: &State, events: &[Event], violations: &mut Vec<Violation
             value: put.value.clone(),
             lease: put.lease,
         });
-        let (_, expected) = before.answer(&request, event.revision);
+        let (_, expected) = before.respond(&request, event.revision);
         if !same(&expected, std::slice::from_ref(event)) {
             violations.push(violation(format!("{event:?} should be {expected:?}")));
         }
@@ -192,17 +200,17 @@ fn ended_lease(before: &State, events: &[Event]) -> Option<i64> {
 }
 
 /// The highest revision that clients and watchers have learned of, by time.
-struct Told {
+struct ObservedRevisions {
     /// Times and revisions. Both rise.
     steps: Vec<(Instant, Revision)>,
 }
 
-impl Told {
+impl ObservedRevisions {
     fn of(history: &History) -> Self {
         let mut seen: Vec<(Instant, Revision)> = Vec::new();
         for record in &history.records {
-            if let Outcome::Answered(answer) = &record.outcome {
-                seen.push((record.returned, answer.revision));
+            if let Outcome::Completed(response) = &record.outcome {
+                seen.push((record.returned, response.revision));
             }
         }
         for delivery in history.watches.iter().flat_map(|watch| &watch.deliveries) {
@@ -226,7 +234,7 @@ impl Told {
 
     /// Returns the highest revision that was known before an instant.
     fn before(&self, at: Instant) -> Revision {
-        let known = self.steps.partition_point(|(told, _)| *told < at);
+        let known = self.steps.partition_point(|(observed, _)| *observed < at);
         known.checked_sub(1).map_or(0, |last| self.steps[last].1)
     }
 }
@@ -240,7 +248,7 @@ struct Unknown<'a> {
 }
 
 impl<'a> Unknown<'a> {
-    fn of(history: &'a History, told: &Told) -> Self {
+    fn of(history: &'a History, observed: &ObservedRevisions) -> Self {
         let mut all = Self {
             by_key: BTreeMap::new(),
             requests: Vec::new(),
@@ -256,7 +264,7 @@ impl<'a> Unknown<'a> {
                 }
             }
             all.requests
-                .push((&record.request, told.before(record.called), false));
+                .push((&record.request, observed.before(record.called), false));
         }
         all
     }
@@ -269,8 +277,11 @@ impl<'a> Unknown<'a> {
             return false;
         };
         for index in self.by_key.get(first.key.as_str()).into_iter().flatten() {
-            let (request, floor, used) = &mut self.requests[*index];
-            if !*used && *floor < revision && same(&before.answer(request, revision).1, events) {
+            let (request, lower_bound, used) = &mut self.requests[*index];
+            if !*used
+                && *lower_bound < revision
+                && same(&before.respond(request, revision).1, events)
+            {
                 *used = true;
                 return true;
             }

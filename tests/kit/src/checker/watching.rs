@@ -12,14 +12,14 @@ pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation
         let mut reached = watch.start - 1;
         let before = violations.len();
         for delivery in &watch.deliveries {
-            let said = one_message(
+            let message = one_message(
                 watch,
                 delivery.progress,
                 &delivery.events,
                 &mut reached,
                 log,
             );
-            violations.extend(said.map(|what| Violation {
+            violations.extend(message.map(|what| Violation {
                 check: "watch",
                 what: format!("{}: {what}", watch.name),
             }));
@@ -91,7 +91,7 @@ fn expected<'a>(
 
 /// Checks the previous values in the events of watches. They may be missing up to a compaction.
 fn check_before(history: &History, log: &Log, violations: &mut Vec<Violation>) {
-    let mut said: Vec<(&WatchRecord, &Event)> = history
+    let mut message: Vec<(&WatchRecord, &Event)> = history
         .watches
         .iter()
         .flat_map(|watch| {
@@ -102,11 +102,11 @@ fn check_before(history: &History, log: &Log, violations: &mut Vec<Violation>) {
                 .map(move |event| (watch, event))
         })
         .collect();
-    said.sort_by_key(|(_, event)| event.revision);
-    let mut said = said.into_iter().peekable();
+    message.sort_by_key(|(_, event)| event.revision);
+    let mut message = message.into_iter().peekable();
     let mut state = State::default();
     for (revision, events) in log.iter() {
-        while let Some((watch, event)) = said.next_if(|(_, event)| event.revision <= revision) {
+        while let Some((watch, event)) = message.next_if(|(_, event)| event.revision <= revision) {
             let there = state.get(&event.key);
             let forgotten = event.before.is_none() && revision <= history.compacted;
             if event.before.as_ref() != there && !forgotten {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::history::{Answer, Done, Event, KeyValue, Op, Request, Revision, Test};
+use super::history::{Done, Event, KeyValue, Op, Request, Response, Revision, Test};
 
 /// All keys at one revision.
 #[derive(Clone, Debug, Default)]
@@ -29,9 +29,9 @@ impl State {
         self.keys.values().filter(move |kv| kv.lease == lease)
     }
 
-    /// Returns the answer to a request and its changes, if this state executes it at `revision`.
+    /// Returns the response to a request and its changes, if this state executes it at `revision`.
     /// The state itself does not change.
-    pub(crate) fn answer(&self, request: &Request, revision: Revision) -> (Answer, Vec<Event>) {
+    pub(crate) fn respond(&self, request: &Request, revision: Revision) -> (Response, Vec<Event>) {
         let passed = request.tests.iter().all(|test| self.passes(test));
         let branch = if passed {
             &request.then
@@ -44,7 +44,7 @@ impl State {
             .map(|op| self.perform(op, revision, &mut events))
             .collect();
         (
-            Answer {
+            Response {
                 revision,
                 passed,
                 results,

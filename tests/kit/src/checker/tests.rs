@@ -1,8 +1,8 @@
 //! Tests of the checks. They accept a correct history, and reject it after any single defect.
 
 use crate::checker::history::{
-    Answer, Consistency, Delivery, Done, Event, History, Hold, Instant, LeaseCall, LeaseOutcome,
-    LeaseRecord, Op, Outcome, Record, Request, Revision, Test, WatchRecord,
+    Consistency, Delivery, Done, Event, History, Hold, Instant, LeaseCall, LeaseOutcome,
+    LeaseRecord, Op, Outcome, Record, Request, Response, Revision, Test, WatchRecord,
 };
 use crate::checker::model::State;
 use crate::checker::{check, linear};
@@ -48,9 +48,9 @@ impl Store {
 
     /// Executes a request, and appends its record.
     fn request(&mut self, request: Request) {
-        let (answer, events) = self.apply(&request);
+        let (response, events) = self.apply(&request);
         self.deliver(events);
-        self.record(request, Outcome::Answered(answer));
+        self.record(request, Outcome::Completed(response));
     }
 
     fn record(&mut self, request: Request, outcome: Outcome) {
@@ -63,15 +63,15 @@ impl Store {
         self.now += 2 * TOOK;
     }
 
-    fn apply(&mut self, request: &Request) -> (Answer, Vec<Event>) {
-        let (mut answer, events) = self.state.answer(request, self.revision + 1);
+    fn apply(&mut self, request: &Request) -> (Response, Vec<Event>) {
+        let (mut response, events) = self.state.respond(request, self.revision + 1);
         if events.is_empty() {
-            answer.revision = self.revision;
+            response.revision = self.revision;
         } else {
             self.revision += 1;
         }
         self.state.take(&events);
-        (answer, events)
+        (response, events)
     }
 
     fn deliver(&mut self, events: Vec<Event>) {
@@ -95,7 +95,7 @@ impl Store {
     }
 
     /// Executes a request whose answer is lost.
-    fn lost_answer(&mut self, request: Request) {
+    fn lost_response(&mut self, request: Request) {
         let (_, events) = self.apply(&request);
         self.deliver(events);
         self.record(request, Outcome::Unknown);
@@ -228,10 +228,10 @@ fn good() -> Store {
         ..get("ab")
     });
     store.request(Request::one(Op::List("a".into())));
-    store.lost_answer(put("a", "7"));
+    store.lost_response(put("a", "7"));
     store.record(put("a", "8"), Outcome::Unknown);
     store.record(put("a", "9"), Outcome::Refused);
-    store.lost_answer(delete("ab"));
+    store.lost_response(delete("ab"));
     store.record(delete("ab"), Outcome::Unknown);
     store.request(get("a"));
     store.progress();
@@ -279,11 +279,11 @@ fn broken(expected: &str, breaking: impl FnOnce(&mut History)) {
     );
 }
 
-fn answer(record: &mut Record) -> &mut Answer {
-    let Outcome::Answered(answer) = &mut record.outcome else {
+fn respond(record: &mut Record) -> &mut Response {
+    let Outcome::Completed(response) = &mut record.outcome else {
         panic!("the record is not answered")
     };
-    answer
+    response
 }
 
 #[test]
@@ -320,19 +320,19 @@ fn members_that_disagree_are_found() {
 #[test]
 fn a_stale_read_is_found() {
     broken("though others had been told", |history| {
-        let answer = answer(&mut history.records[2]);
-        (answer.revision, answer.results) = (1, vec![Done::Got(None)]);
+        let response = respond(&mut history.records[2]);
+        (response.revision, response.results) = (1, vec![Done::Got(None)]);
     });
 }
 
 #[test]
 fn a_stale_serializable_read_is_allowed_and_a_wrong_one_is_found() {
     let mut history = good().history;
-    let old = answer(&mut history.records[9]);
+    let old = respond(&mut history.records[9]);
     (old.revision, old.results) = (3, vec![Done::Got(None)]);
     assert_eq!(check(&history), []);
     broken("but the log says", |history| {
-        answer(&mut history.records[9]).results = vec![Done::Got(None)]
+        respond(&mut history.records[9]).results = vec![Done::Got(None)]
     });
 }
 
@@ -346,15 +346,15 @@ fn a_read_from_the_future_is_found() {
 }
 
 #[test]
-fn a_wrong_answer_is_found() {
+fn a_wrong_response_is_found() {
     broken("but the log says", |history| {
-        answer(&mut history.records[4]).passed = true
+        respond(&mut history.records[4]).passed = true
     });
     broken("but the log says", |history| {
-        answer(&mut history.records[3]).results = vec![Done::Put(None)]
+        respond(&mut history.records[3]).results = vec![Done::Put(None)]
     });
     broken("is not what the log has", |history| {
-        answer(&mut history.records[8]).results[2] = Done::Deleted(None)
+        respond(&mut history.records[8]).results[2] = Done::Deleted(None)
     });
 }
 
@@ -399,7 +399,7 @@ fn a_revision_of_nobody_is_found() {
 #[test]
 fn an_unknown_request_happens_at_most_once() {
     let mut store = good();
-    store.lost_answer(delete("a"));
+    store.lost_response(delete("a"));
     let request = put("a", "again");
     store.request(request);
     let (_, events) = store.apply(&delete("a"));
@@ -434,7 +434,7 @@ fn what_no_order_explains_is_found_without_revisions() {
     history.watches.clear();
     assert_eq!(linear(&history), []);
     let mut stale = history.clone();
-    answer(&mut stale.records[2]).results = vec![Done::Got(None)];
+    respond(&mut stale.records[2]).results = vec![Done::Got(None)];
     assert_eq!(linear(&stale).len(), 1, "{stale:?}");
     let mut lost = history.clone();
     lost.records.remove(3);

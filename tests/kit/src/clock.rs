@@ -1,0 +1,48 @@
+//! A frozen clock, for tests with real sockets whose result must not depend on the machine's speed.
+
+use std::sync::mpsc;
+
+use tokio::task::spawn_blocking;
+use tokio::time::{pause, resume};
+
+use crate::TIMEOUT;
+
+/// Runs `future` while tokio's clock stands still, so no timeout can fire. If the future needs a
+/// timer, the test fails after [`TIMEOUT`] of real time. The runtime must have a single thread.
+pub async fn with_frozen_clock<T>(future: impl Future<Output = T>) -> T {
+    pause();
+    // A paused clock jumps to the next timer when the runtime is idle, unless a blocking task runs.
+    let (_running, ended) = mpsc::sync_channel::<()>(0);
+    let watchdog = spawn_blocking(move || ended.recv_timeout(TIMEOUT));
+    let output = tokio::select! {
+        biased;
+        _ = watchdog => panic!("the future did not end while the clock was frozen"),
+        output = future => output,
+    };
+    resume();
+    output
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+    use std::time::Duration;
+
+    use tokio::sync::oneshot;
+    use tokio::time::timeout;
+
+    use super::with_frozen_clock;
+
+    #[tokio::test]
+    async fn a_timeout_does_not_fire_during_slow_work() {
+        let work = async {
+            let (sender, receiver) = oneshot::channel();
+            thread::spawn(|| {
+                thread::sleep(Duration::from_millis(100));
+                sender.send(())
+            });
+            timeout(Duration::from_millis(5), receiver).await
+        };
+        assert_eq!(with_frozen_clock(work).await, Ok(Ok(())));
+    }
+}

@@ -1,0 +1,64 @@
+//! The logs in `tests/cluster-versions/`. Each has the proposals that a release made for all
+//! operations of the REST API. Tests replay them, and fuzz tests start from them.
+//!
+//! ```text
+//! file  = checksum:u32 entry*                integers are big-endian
+//! entry = length:u32 proposal                the proposal is empty for an entry without a command
+//! ```
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use bytes::{Buf, BufMut, Bytes};
+
+/// The log of one release.
+#[derive(Debug)]
+pub struct ProposalLog {
+    /// Checksum of the state after the last proposal.
+    pub checksum: u32,
+    /// The encoded proposals, in order.
+    pub proposals: Vec<Bytes>,
+}
+
+impl ProposalLog {
+    /// Returns the folder of the logs.
+    pub fn folder() -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../cluster-versions")
+    }
+
+    /// Returns the paths of all logs, sorted.
+    pub fn paths() -> Vec<PathBuf> {
+        let entries = fs::read_dir(Self::folder()).expect("a folder");
+        let mut paths: Vec<_> = entries
+            .map(|entry| entry.expect("an entry").path())
+            .collect();
+        paths.sort();
+        paths
+    }
+
+    /// Reads a log.
+    pub fn read(path: &Path) -> Self {
+        let mut file = Bytes::from(fs::read(path).expect("a readable file"));
+        let checksum = file.get_u32();
+        let mut proposals = Vec::new();
+        while file.has_remaining() {
+            let length = file.get_u32() as usize;
+            proposals.push(file.split_to(length));
+        }
+        Self {
+            checksum,
+            proposals,
+        }
+    }
+
+    /// Writes the log.
+    pub fn write(&self, path: &Path) {
+        let mut file = Vec::new();
+        file.put_u32(self.checksum);
+        for proposal in &self.proposals {
+            file.put_u32(u32::try_from(proposal.len()).expect("a short proposal"));
+            file.put_slice(proposal);
+        }
+        fs::write(path, file).expect("a written file");
+    }
+}

@@ -1,0 +1,279 @@
+//! A whole member in the process of a test, on a free port of the loopback interface.
+//!
+//! It is not part of `testkit`, because the tests of every low layer would then build the server.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use api::{Options, Port, ServedApis, Server};
+use model::{Identity, Limits};
+use node::{AuthConfig, AutoCompaction, Config, MaintenanceConfig, Node, RestoreConfig};
+use proto::etcdserverpb::cluster_client::ClusterClient;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::watch_client::WatchClient;
+use tempfile::TempDir;
+use testkit::TIMEOUT;
+use tls::Acceptor;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch as latest;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+use tonic::transport::{Channel, Endpoint};
+
+/// Election timeout of the member.
+pub const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Id of the member.
+pub const MEMBER_ID: u64 = 0x8e9e_05c5_2164_694d;
+
+/// Id of the cluster that this member founds.
+pub const CLUSTER_ID: u64 = 0xcdf8_1819_4e3a_8c32;
+
+const PEER_URL: &str = "http://localhost:2380";
+
+/// A running member. Dropping it deletes its data.
+pub struct Member {
+    /// Address of the client port.
+    pub address: SocketAddr,
+    node: Node,
+    stop: latest::Sender<bool>,
+    server: Server,
+    serving: JoinHandle<()>,
+    data: TempDir,
+}
+
+impl Member {
+    /// Starts a cluster of one member, and waits until it leads.
+    pub async fn start() -> Self {
+        Self::start_with(Options::default()).await
+    }
+
+    /// Starts a member with other options of the server.
+    pub async fn start_with(options: Options) -> Self {
+        Self::start_as(options, MaintenanceConfig::default()).await
+    }
+
+    /// Starts a member with other settings for its maintenance.
+    pub async fn start_with_maintenance(maintenance: MaintenanceConfig) -> Self {
+        Self::start_as(Options::default(), maintenance).await
+    }
+
+    /// A member with other options for authentication.
+    pub async fn start_with_auth(options: Options, change: impl FnOnce(&mut AuthConfig)) -> Self {
+        let data = tempfile::tempdir().expect("a directory");
+        let mut config = config(&data, MaintenanceConfig::default());
+        change(&mut config.auth);
+        let node = Node::start(config).await.expect("a member");
+        node.announced().await;
+        Self::serve(node, options, data).await
+    }
+
+    /// One of two members that are restored from a backup. The other never starts.
+    pub async fn start_without_quorum() -> Self {
+        let data = tempfile::tempdir().expect("a directory");
+        let mut config = config(&data, MaintenanceConfig::default());
+        let file = data.path().join("backup");
+        let before = Node::start(config.clone()).await.expect("a member");
+        before.announced().await;
+        let mut backup = before
+            .handle()
+            .maintenance()
+            .backup(&Identity::default())
+            .await
+            .expect("a backup");
+        let mut content = Vec::new();
+        while let Some(part) = backup.next().await.expect("a part") {
+            content.extend_from_slice(&part.bytes);
+        }
+        before.stop().await.expect("it ends well");
+        std::fs::write(&file, content).expect("a file");
+        config.data_dir = data.path().join("restored");
+        config
+            .initial_cluster
+            .members
+            .insert("other".to_owned(), vec!["http://127.0.0.1:1".to_owned()]);
+        let restored = RestoreConfig {
+            data_dir: config.data_dir.clone(),
+            wal_dir: None,
+            name: config.name.clone(),
+            peer_urls: config.peer_urls.clone(),
+            initial_cluster: config.initial_cluster.clone(),
+            bump: None,
+        };
+        node::restore(&file, &restored).expect("a data directory");
+        let node = Node::start(config).await.expect("a member");
+        Self::serve(node, Options::default(), data).await
+    }
+
+    async fn start_as(options: Options, maintenance: MaintenanceConfig) -> Self {
+        let data = tempfile::tempdir().expect("a directory");
+        let config = config(&data, maintenance);
+        let node = Node::start(config).await.expect("a member");
+        node.announced().await;
+        node.handle()
+            .cluster()
+            .wait_for_leader(Instant::now() + TIMEOUT)
+            .await
+            .expect("a leader");
+        Self::serve(node, options, data).await
+    }
+
+    async fn serve(node: Node, options: Options, data: TempDir) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let (stop, stopping) = latest::channel(false);
+        let server = Server::new(node.handle(), options, rest::router);
+        let serving = tokio::spawn(server.clone().run(listener, stopping));
+        Self {
+            address,
+            node,
+            stop,
+            server,
+            serving,
+            data,
+        }
+    }
+
+    /// Serves another port, and returns its address.
+    pub async fn serve_at(&self, tls: Option<Acceptor>, apis: ServedApis) -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        tokio::spawn(self.server.clone().run_at(
+            Port {
+                listener: listener.into(),
+                tls,
+                apis,
+            },
+            self.stop.subscribe(),
+        ));
+        address
+    }
+
+    /// Stops the server, then the member. The data exists until the returned value is dropped.
+    pub async fn stop(self) -> TempDir {
+        self.begin_shutdown();
+        tokio::time::timeout(TIMEOUT, self.serving)
+            .await
+            .expect("the port ends")
+            .expect("without a panic");
+        self.node.stop().await.expect("the member ends well");
+        self.data
+    }
+
+    /// Tells the server to stop, and does not wait for it.
+    pub fn begin_shutdown(&self) {
+        self.stop.send_replace(true);
+    }
+
+    /// Returns direct access to the member, without the network.
+    pub fn handle(&self) -> node::Handle {
+        self.node.handle()
+    }
+
+    /// Opens a gRPC connection.
+    pub async fn channel(&self) -> Channel {
+        let endpoint =
+            Endpoint::from_shared(format!("http://{}", self.address)).expect("an address");
+        endpoint.connect().await.expect("a connection")
+    }
+
+    /// Connects a client of the KV service.
+    pub async fn kv(&self) -> KvClient<Channel> {
+        KvClient::new(self.channel().await)
+    }
+
+    /// Connects a client of the Watch service.
+    pub async fn watch(&self) -> WatchClient<Channel> {
+        WatchClient::new(self.channel().await)
+    }
+
+    /// Connects a client of the Lease service.
+    pub async fn lease(&self) -> LeaseClient<Channel> {
+        LeaseClient::new(self.channel().await)
+    }
+
+    /// Connects a client of the Maintenance service.
+    pub async fn maintenance(&self) -> MaintenanceClient<Channel> {
+        MaintenanceClient::new(self.channel().await)
+    }
+
+    /// Connects a client of the Cluster service.
+    pub async fn cluster(&self) -> ClusterClient<Channel> {
+        ClusterClient::new(self.channel().await)
+    }
+
+    /// Opens a plain TCP connection.
+    pub async fn connect(&self) -> TcpStream {
+        TcpStream::connect(self.address)
+            .await
+            .expect("a connection")
+    }
+
+    /// The whole response to an HTTP/1 request, head and body.
+    pub async fn http(&self, request: &str) -> String {
+        let mut stream = self.connect().await;
+        let request = format!("{request}\r\nhost: member\r\nconnection: close\r\n\r\n");
+        stream
+            .write_all(request.as_bytes())
+            .await
+            .expect("a request");
+        read_to_end(stream).await
+    }
+}
+
+fn config(data: &TempDir, maintenance: MaintenanceConfig) -> Config {
+    let data_dir = data.path().join("member");
+    // Without this file, the member's id would be random.
+    std::fs::create_dir_all(&data_dir).expect("a directory");
+    std::fs::write(data_dir.join("id"), format!("{MEMBER_ID:016x}\n")).expect("a file");
+    Config {
+        name: "default".to_owned(),
+        data_dir,
+        wal_dir: None,
+        initial_cluster: node::InitialCluster {
+            members: std::collections::BTreeMap::from([(
+                "default".to_owned(),
+                vec![PEER_URL.to_owned()],
+            )]),
+            token: "etcd-cluster".to_owned(),
+            state: node::ClusterState::New,
+        },
+        listens_for_cluster: false,
+        discovery: None,
+        peer_urls: vec![PEER_URL.to_owned()],
+        peer_listen: node::PeerListen::At(vec!["http://127.0.0.1:0".to_owned()]),
+        peer_tls: None,
+        client_urls: vec!["http://localhost:2379".to_owned()],
+        heartbeat_interval: Duration::from_millis(100),
+        election_timeout: ELECTION_TIMEOUT,
+        snapshot_count: 10_000,
+        catch_up_entries: node::CATCH_UP_ENTRIES,
+        request_bytes_max: 1_572_864,
+        limits: Limits::default(),
+        auto_compaction: AutoCompaction::Off,
+        watch_progress_interval: Duration::from_secs(600),
+        strict_reconfig_check: true,
+        learners_max: 1,
+        may_vote: true,
+        auto_membership: true,
+        maintenance,
+        auth: node::AuthConfig {
+            bcrypt_cost: "4".parse().expect("a cost"),
+            ..Default::default()
+        },
+    }
+}
+
+/// All bytes until the peer disconnects.
+pub async fn read_to_end(mut stream: TcpStream) -> String {
+    let mut response = Vec::new();
+    let end = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut response))
+        .await
+        .expect("the end comes");
+    // A reset connection has ended too.
+    let _ = end;
+    String::from_utf8(response).expect("text")
+}
