@@ -3,7 +3,7 @@
 const TIMEOUT_MS = 8000;
 const POLL_MS = 3000;
 const RETRY_MS = 1000;
-const SLOWEST_MS = 30000;
+const POLL_MAX_MS = 30000;
 const SILENCE_MS = 6000;
 const STREAM_SILENCE_MS = 15000;
 const SOURCES_MAX = 300;
@@ -12,36 +12,51 @@ const PAGES_MAX = 20;
 // Relative to the console, so it also works behind a proxy that adds a path.
 export const root = new URL("..", import.meta.url).href;
 
-// Time of the member's last answer, and the offset of its clock from this
+// Time of the member's last response, and the offset of its clock from this
 // machine's.
-export const line = { heard: Date.now(), ahead: 0 };
+export const connection = { lastResponseAt: Date.now(), clockOffsetMs: 0 };
 export const isSilent = () =>
-  !who.isWanted && Date.now() - line.heard > SILENCE_MS;
+  !auth.needsSignIn && Date.now() - connection.lastResponseAt > SILENCE_MS;
 
-// The member's time. It stops soon after the last answer, so that no lease
+// The member's time. It stops soon after the last response, so that no lease
 // counts down without news.
 export const now = () =>
-  Math.min(Date.now(), line.heard + SILENCE_MS / 2) + line.ahead;
+  Math.min(Date.now(), connection.lastResponseAt + SILENCE_MS / 2) +
+  connection.clockOffsetMs;
 
-function hear(answer) {
-  line.heard = Date.now();
-  const ahead = Date.parse(answer?.headers.get("date")) - line.heard;
+/** @param {Response} [response] */
+function recordResponse(response) {
+  connection.lastResponseAt = Date.now();
+  const clockOffsetMs =
+    Date.parse(response?.headers.get("date")) - connection.lastResponseAt;
   // The header has whole seconds.
-  if (Math.abs(ahead - line.ahead) > 2000) line.ahead = ahead;
+  if (Math.abs(clockOffsetMs - connection.clockOffsetMs) > 2000)
+    connection.clockOffsetMs = clockOffsetMs;
 }
 
 let changed = () => {};
-export const onChange = (act) => {
-  changed = act;
+
+/** @param {() => void} listener */
+export const onChange = (listener) => {
+  changed = listener;
 };
 
-export class Problem extends Error {
-  constructor(status, { detail, message, title, ...facts }) {
+class ApiError extends Error {
+  /**
+   * @param {number} status
+   * @param {{ detail?: string, message?: string, title?: string }} body
+   */
+  constructor(status, { detail, message, title, ...fields }) {
     super(detail ?? message ?? title ?? `HTTP ${status}`);
-    Object.assign(this, facts, { status, title });
+    Object.assign(this, fields, { status, title });
   }
 }
 
+/**
+ * @param {string} method
+ * @param {string} path
+ * @param {RequestOptions} requestOptions
+ */
 async function send(method, path, { body, headers = {}, signal } = {}) {
   const isJson =
     body !== undefined &&
@@ -56,88 +71,104 @@ async function send(method, path, { body, headers = {}, signal } = {}) {
         accept: "application/json, text/event-stream",
         ...(isJson && { "content-type": "application/json" }),
         ...headers,
-        ...(who.token && { authorization: `Bearer ${who.token}` }),
+        ...(auth.token && { authorization: `Bearer ${auth.token}` }),
       },
     });
-  let answer = await attempt();
-  if (answer.status === 401 && path !== LOGIN && (await renew()))
-    answer = await attempt();
-  // A proxy answered in place of an unreachable member.
+  let response = await attempt();
+  if (response.status === 401 && path !== LOGIN && (await renew()))
+    response = await attempt();
+  // A proxy responded in place of an unreachable member.
   if (
-    answer.status >= 502 &&
-    !answer.headers.get("content-type")?.includes("json")
+    response.status >= 502 &&
+    !response.headers.get("content-type")?.includes("json")
   )
-    throw new TypeError("no answer");
-  hear(answer);
-  if (answer.ok) return answer;
-  if (answer.status === 401) who.isWanted = true;
-  throw new Problem(answer.status, await answer.json().catch(() => ({})));
+    throw new TypeError("no response");
+  recordResponse(response);
+  if (response.ok) return response;
+  if (response.status === 401) auth.needsSignIn = true;
+  throw new ApiError(response.status, await response.json().catch(() => ({})));
 }
 
-async function content(answer) {
-  const text = await answer.text();
-  return answer.headers.get("content-type")?.includes("json")
+/** @param {Response} response */
+async function readBody(response) {
+  const text = await response.text();
+  return response.headers.get("content-type")?.includes("json")
     ? JSON.parse(text)
     : text;
 }
 
-// Sends one request. After a change, all views read their data again.
-export async function ask(method, path, options = {}) {
+/**
+ * Sends one request. After a change, all views read their data again.
+ * @param {string} method
+ * @param {string} path
+ * @param {RequestOptions} options
+ */
+export async function callApi(method, path, options = {}) {
   try {
-    const answer = await content(
+    const response = await readBody(
       await send(method, path, {
         signal: AbortSignal.timeout(TIMEOUT_MS),
         ...options,
       }),
     );
     if (method !== "GET") refresh();
-    return answer;
+    return response;
   } catch (error) {
-    if (error instanceof Problem) throw error;
+    if (error instanceof ApiError) throw error;
     const lost =
       method === "GET"
-        ? "The member does not answer."
-        : "No answer. The change may have gone through: check before you try again.";
-    throw new Problem(0, { title: "No answer", detail: lost });
+        ? "The member does not respond."
+        : "No response. The change may have gone through: check before you try again.";
+    throw new ApiError(0, { title: "No response", detail: lost });
   }
 }
 
 // ---- Live data
 
+/** @type {Map<string, Source>} */
 const sources = new Map();
-let drawing = 0;
+let frame = 0;
 
-// The answer to `path`, or to `POST path body`, as
-// `{ value, items, error, at }`. It is fetched again every `every` ms, as long
-// as each drawing asks for it.
-export function live(path, every = POLL_MS) {
+/**
+ * The response to `path`, or to `POST path body`. It is fetched again every
+ * `intervalMs`, as long as each frame asks for it.
+ * @param {string} path
+ * @param {number} intervalMs
+ * @returns {Source}
+ */
+export function live(path, intervalMs = POLL_MS) {
   let source = sources.get(path);
   if (!source) {
     sources.set(path, (source = { path, items: [] }));
     if (sources.size > SOURCES_MAX) forget(sources.keys().next().value);
   }
-  source.every = every;
-  source.drawing = drawing;
+  source.intervalMs = intervalMs;
+  source.frame = frame;
   if (!source.stop && !document.hidden) follow(source);
   return source;
 }
 
-// Reads immutable data once.
+/**
+ * Reads immutable data once.
+ * @param {string} path
+ */
 export const once = (path) => live(path, Infinity);
 
-// Runs after each drawing. Stops updating data that the drawing did not use,
+// Runs after each frame. Stops updating data that the frame did not use,
 // but keeps it for a return to the view.
-export function settle() {
+export function endFrame() {
   for (const source of sources.values())
-    if (source.drawing < drawing) pause(source);
-  drawing++;
+    if (source.frame < frame) pause(source);
+  frame++;
 }
 
+/** @param {Source} source */
 function pause(source) {
   source.stop?.abort();
   source.stop = undefined;
 }
 
+/** @param {string} path */
 function forget(path) {
   pause(sources.get(path));
   sources.delete(path);
@@ -145,7 +176,7 @@ function forget(path) {
 
 export function refresh() {
   for (const source of sources.values())
-    if (source.error || (source.every !== Infinity && !source.streams))
+    if (source.error || (source.intervalMs !== Infinity && !source.streams))
       pause(source);
   changed();
 }
@@ -154,24 +185,28 @@ export function refresh() {
 // to a host.
 document.addEventListener("visibilitychange", () => {
   if (document.hidden) return sources.forEach(pause);
-  line.heard = Date.now();
+  connection.lastResponseAt = Date.now();
   changed();
 });
 
+/** @param {Source} source */
 async function follow(source) {
   const { signal } = (source.stop = new AbortController());
   source.streams ??= source.path.includes("/events?");
   while (!signal.aborted) {
-    let wait = source.streams ? RETRY_MS : Math.min(source.every, SLOWEST_MS);
+    let wait = source.streams
+      ? RETRY_MS
+      : Math.min(source.intervalMs, POLL_MAX_MS);
     try {
       await (source.streams ? stream(source, signal) : poll(source, signal));
     } catch (error) {
       if (signal.aborted) return;
-      if (error instanceof Problem) refuse(source, error);
+      if (error instanceof ApiError) setError(source, error);
       else wait = RETRY_MS;
       changed();
     }
-    if (who.isWanted || (source.every === Infinity && source.value)) return;
+    if (auth.needsSignIn || (source.intervalMs === Infinity && source.value))
+      return;
     // After a restart of the member, not all consoles return at once.
     await new Promise((wake) => {
       setTimeout(wake, wait * (1 + Math.random() / 4));
@@ -179,7 +214,11 @@ async function follow(source) {
   }
 }
 
-function refuse(source, error) {
+/**
+ * @param {Source} source
+ * @param {Problem} error
+ */
+function setError(source, error) {
   // Polls the first thousand entries instead.
   if (error.code === "snapshot-too-large") {
     source.streams = false;
@@ -191,6 +230,10 @@ function refuse(source, error) {
     Object.assign(source, { value: undefined, items: [] });
 }
 
+/**
+ * @param {Source} source
+ * @param {AbortSignal} signal
+ */
 async function poll(source, signal) {
   const [, method = "GET", path, body = "{}"] = source.path.match(
     /^(?:(POST) )?(\S+)(?: (.*))?$/,
@@ -199,7 +242,7 @@ async function poll(source, signal) {
     signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]),
     body: method === "POST" ? JSON.parse(body) : undefined,
   };
-  const value = await content(await send(method, path, options));
+  const value = await readBody(await send(method, path, options));
   // A page can end early although more entries follow.
   const wanted = Number(path.match(/limit=(\d+)/)?.[1]);
   const length = () => value.items.length + (value.folders?.length ?? 0);
@@ -208,7 +251,7 @@ async function poll(source, signal) {
     value.next_page_token && page < PAGES_MAX && length() < wanted;
     page++
   ) {
-    const next = await content(
+    const next = await readBody(
       await send(
         method,
         `${path}&page_token=${value.next_page_token}`,
@@ -219,10 +262,14 @@ async function poll(source, signal) {
     value.folders?.push(...next.folders);
     value.next_page_token = next.next_page_token;
   }
-  take(source, value);
+  setValue(source, value);
 }
 
-function take(source, value) {
+/**
+ * @param {Source} source
+ * @param {Json} value
+ */
+function setValue(source, value) {
   Object.assign(source, {
     value,
     items: value.items ?? source.items,
@@ -232,22 +279,31 @@ function take(source, value) {
   changed();
 }
 
+/**
+ * @param {Source} source
+ * @param {AbortSignal} signal
+ */
 async function stream(source, signal) {
   const since = source.cursor && source.value ? `&cursor=${source.cursor}` : "";
   let parts = [];
   for await (const { id, event, data } of events(source.path + since, signal)) {
     if (event === "part") parts.push(...data.items);
     if (event === "snapshot") {
-      take(source, { ...data, items: [...parts, ...data.items] });
+      setValue(source, { ...data, items: [...parts, ...data.items] });
       parts = [];
     }
-    if (event === "change") take(source, merge(source.value, data));
-    if (event === "progress" && source.error) take(source, source.value);
+    if (event === "change") setValue(source, merge(source.value, data));
+    if (event === "progress" && source.error) setValue(source, source.value);
     if (id) source.cursor = id;
   }
 }
 
+/**
+ * @param {{ items: Json[] }} value
+ * @param {{ items: Json[], gone: string[], revision: number }} change
+ */
 function merge(value, { items, gone, revision }) {
+  /** @param {Json} item */
   const id = (item) => item.id ?? item.name;
   const left = new Set(gone);
   const fresh = new Map(items.map((item) => [id(item), item]));
@@ -263,9 +319,13 @@ function merge(value, { items, gone, revision }) {
   return { ...value, revision, items: merged };
 }
 
-// The events of a stream, until it ends.
-export async function* events(path, signal, method = "GET", options = {}) {
-  const { body } = await send(method, path, { ...options, signal });
+/**
+ * The events of a stream, until it ends.
+ * @param {string} path
+ * @param {AbortSignal} signal
+ */
+async function* events(path, signal) {
+  const { body } = await send("GET", path, { signal });
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
   const stop = () => reader.cancel().catch(() => {});
   signal.addEventListener("abort", stop, { once: true });
@@ -275,10 +335,11 @@ export async function* events(path, signal, method = "GET", options = {}) {
     const { value, done } = await reader.read();
     clearTimeout(silence);
     if (done) return;
-    hear();
+    recordResponse();
     const blocks = (text + value).split("\n\n");
     text = blocks.pop();
     for (const block of blocks) {
+      /** @param {string} name */
       const field = (name) =>
         block
           .split("\n")
@@ -289,7 +350,7 @@ export async function* events(path, signal, method = "GET", options = {}) {
         field("event"),
         JSON.parse(field("data") ?? "null"),
       ];
-      if (event === "problem") throw new Problem(data.status, data);
+      if (event === "problem") throw new ApiError(data.status, data);
       if (event) yield { id, event, data };
     }
   }
@@ -298,27 +359,41 @@ export async function* events(path, signal, method = "GET", options = {}) {
 // ---- Signing in
 
 // The tab's session storage keeps the token.
-export const who = {
+export const auth = {
   user: sessionStorage.user,
   token: sessionStorage.token,
-  isWanted: false,
+  needsSignIn: false,
 };
 
 const LOGIN = "v3/auth/authenticate";
-let login, renewing;
 
-// Without a name, the secret is an access token of an identity provider.
+/** @type {{ name: string, password: string }} */
+let login;
+
+/** @type {Promise<void>} */
+let renewing;
+
+/**
+ * Without a name, the secret is an access token of an identity provider.
+ * @param {string} name
+ * @param {string} password
+ */
 export async function signIn(name, password) {
-  login = who.token = undefined;
-  enter(name, name ? await newToken({ name, password }) : password);
+  login = auth.token = undefined;
+  storeToken(name, name ? await newToken({ name, password }) : password);
   if (name) login = { name, password };
   refresh();
 }
 
-const newToken = async (body) => (await ask("POST", LOGIN, { body })).token;
+/** @param {typeof login} body */
+const newToken = async (body) => (await callApi("POST", LOGIN, { body })).token;
 
-function enter(user, token) {
-  Object.assign(who, { user, token, isWanted: false });
+/**
+ * @param {string} user
+ * @param {string} token
+ */
+function storeToken(user, token) {
+  Object.assign(auth, { user, token, needsSignIn: false });
   Object.assign(sessionStorage, { user, token });
 }
 
@@ -326,9 +401,9 @@ function enter(user, token) {
 // tab. The password is only kept in memory.
 async function renew() {
   if (!login) return false;
-  who.token = undefined;
+  auth.token = undefined;
   renewing ??= newToken(login)
-    .then((token) => enter(login.name, token))
+    .then((token) => storeToken(login.name, token))
     .finally(() => {
       renewing = undefined;
     });
@@ -342,7 +417,7 @@ async function renew() {
 
 export function signOut() {
   login = undefined;
-  Object.assign(who, { user: undefined, token: undefined, isWanted: true });
+  Object.assign(auth, { user: undefined, token: undefined, needsSignIn: true });
   delete sessionStorage.user;
   delete sessionStorage.token;
   [...sources.keys()].forEach(forget);

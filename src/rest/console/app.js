@@ -1,17 +1,18 @@
-// Shared by all views: the address, which has the state of the view; drawing;
+// Shared by all views: the URL, which has the state of the view; drawing;
 // messages; dialogs.
-import { ask, live, refresh, root, who } from "./api.js";
+import { auth, callApi, live, refresh, root } from "./api.js";
 import { button, field, h } from "./dom.js";
 
 export * from "./api.js";
 
-// ---- The address: #/namespace/view/part/…?name=value
+// ---- The URL: #/namespace/view/part/…?name=value
 
-export const page = {};
+/** @type {Page} */
+export const page = { ns: "", view: "", parts: [], params: {}, query: "" };
 
-export function readAddress() {
+export function readUrl() {
   const [path, query = ""] = location.hash.slice(2).split("?");
-  const [ns, view, ...parts] = path.split("/").map(plain);
+  const [ns, view, ...parts] = path.split("/").map(decode);
   const params = Object.fromEntries(new URLSearchParams(query));
   Object.assign(page, {
     ns: ns || localStorage.ns || "default",
@@ -23,8 +24,11 @@ export function readAddress() {
   localStorage.ns = page.ns;
 }
 
-// Tolerates an address that was typed by hand.
-function plain(text) {
+/**
+ * Tolerates a URL that was typed by hand.
+ * @param {string} text
+ */
+function decode(text) {
   try {
     return decodeURIComponent(text);
   } catch {
@@ -32,6 +36,12 @@ function plain(text) {
   }
 }
 
+/**
+ * @param {string} view
+ * @param {(string | number)[]} parts
+ * @param {Strings} params
+ * @param {string} ns
+ */
 export function href(view, parts = [], params = {}, ns = page.ns) {
   const query = new URLSearchParams(
     Object.entries(params).filter(([, value]) => value),
@@ -39,31 +49,51 @@ export function href(view, parts = [], params = {}, ns = page.ns) {
   return `#/${[ns, view, ...parts].map(encodeURIComponent).join("/")}${query && `?${query}`}`;
 }
 
-// The address of the current view with some parameters changed. Typing replaces
-// the history entry; opening something adds one.
+/**
+ * The URL of the current view with some parameters changed. Typing replaces the
+ * history entry; opening something adds one.
+ * @param {Strings} params
+ * @param {(string | number)[]} parts
+ */
 export const here = (params, parts = page.parts) =>
   href(page.view, parts, { ...page.params, ...params });
-export function set(params, parts) {
+
+/**
+ * @param {Strings} params
+ * @param {string[]} [parts]
+ */
+export function setParams(params, parts) {
   history.replaceState(null, "", here(params, parts));
-  readAddress();
+  readUrl();
   draw();
 }
-export const go = (address) => {
-  location.hash = address;
+
+/** @param {string} url */
+export const go = (url) => {
+  location.hash = url;
 };
 
 export const enc = encodeURIComponent;
+
+/** @param {string} rest */
 export const api = (rest) => `v1/ns/${enc(page.ns)}/${rest}`;
-// All locks, elections or sessions of the namespace, updated by a stream.
+
+/**
+ * All locks, elections or sessions of the namespace, updated by a stream.
+ * @param {string} kind
+ */
 export const list = (kind) => live(api(`events?kind=${kind}`));
 
-// The console's address of a resource, from its path in the API.
-export function place(resource) {
+/**
+ * The console's URL of a resource, from its path in the API.
+ * @param {string} resource
+ */
+export function routeOf(resource) {
   const [, ns, kind, name] = resource.match(
     /^\/v1(?:\/ns\/([^/]+))?\/([^/]+)\/(.+)$/,
   );
-  const parts = name.split("/").map(plain),
-    [first] = parts;
+  const parts = name.split("/").map(decode);
+  const [first] = parts;
   const [view, inside] = ["locks", "elections", "sessions"].includes(kind)
     ? [kind, parts]
     : kind === "configs"
@@ -75,7 +105,7 @@ export function place(resource) {
     kind,
     name: first,
     view,
-    address: href(view, inside, {}, ns ? plain(ns) : page.ns),
+    url: href(view, inside, {}, ns ? decode(ns) : page.ns),
   };
 }
 
@@ -83,18 +113,22 @@ export function place(resource) {
 // changes
 
 const LIVE_MS = 100;
-let act = () => {},
-  waiting;
-export const onDraw = (does) => {
-  act = does;
+let act = () => {};
+
+/** @type {number} */
+let drawTimer;
+
+/** @param {() => void} listener */
+export const onDraw = (listener) => {
+  act = listener;
 };
 export function draw() {
-  clearTimeout(waiting);
-  waiting = undefined;
+  clearTimeout(drawTimer);
+  drawTimer = undefined;
   act();
 }
 export const drawSoon = () => {
-  waiting ??= setTimeout(() => requestAnimationFrame(draw), LIVE_MS);
+  drawTimer ??= setTimeout(() => requestAnimationFrame(draw), LIVE_MS);
 };
 
 // The sizes of the scrolling pane and its list, as last measured.
@@ -105,48 +139,75 @@ export const pane = {
   rows: 110,
 };
 
-// Caches the result of `make` until one of `inputs` or the address's query
-// changes.
-const kept = new Map();
+/** @type {Map<string, { inputs: unknown[], value: any }>} */
+const cache = new Map();
+
+/**
+ * Caches the result of `make` until one of `inputs` or the URL's query changes.
+ * @template T
+ * @param {string} name
+ * @param {unknown[]} inputs
+ * @param {() => T} make
+ * @returns {T}
+ */
 export function memo(name, inputs, make) {
-  const before = kept.get(name);
+  const before = cache.get(name);
   inputs.push(page.query);
   if (before?.inputs.every((input, at) => input === inputs[at]))
     return before.value;
   const value = make();
-  kept.set(name, { inputs, value });
+  cache.set(name, { inputs, value });
   return value;
 }
 
 // ---- Messages
 
-const READING_MS = 5000,
-  UNDOING_MS = 10000;
-export const said = [];
-export function say(text, { isBad, link, undo } = {}) {
+const TOAST_MS = 5000;
+const UNDO_MS = 10000;
+
+/** @type {Toast[]} */
+export const toasts = [];
+
+/**
+ * @param {string} text
+ * @param {Toast} toast
+ */
+export function showToast(text, { isBad, link, undo } = {}) {
   const message = { text, isBad, link, undo, id: performance.now() };
-  said.push(message);
-  if (!isBad) setTimeout(() => unsay(message), undo ? UNDOING_MS : READING_MS);
-  draw();
-}
-export function unsay(message) {
-  const at = said.indexOf(message);
-  if (at >= 0) said.splice(at, 1);
+  toasts.push(message);
+  if (!isBad)
+    setTimeout(() => dismissToast(message), undo ? UNDO_MS : TOAST_MS);
   draw();
 }
 
-// The condition that the resource has not changed since it was shown.
-export const match = (tag) => ({ "if-match": `"${tag}"` });
+/** @param {Toast} message */
+export function dismissToast(message) {
+  const at = toasts.indexOf(message);
+  if (at >= 0) toasts.splice(at, 1);
+  draw();
+}
 
-// Sends a change and waits for its confirmation. Returns the answer, or nothing
-// if the server refused.
-export async function change(method, path, body, { done, headers } = {}) {
+/**
+ * The condition that the resource has not changed since it was shown.
+ * @param {number} tag
+ */
+export const ifMatch = (tag) => ({ "if-match": `"${tag}"` });
+
+/**
+ * Sends a change and waits for its confirmation. Returns the response, or
+ * nothing if the server refused.
+ * @param {string} method
+ * @param {string} path
+ * @param {Json} body
+ * @param {{ done?: string, headers?: Strings }} options
+ */
+export async function mutate(method, path, body, { done, headers } = {}) {
   try {
-    const answer = await ask(method, path, { body, headers });
-    if (done) say(done);
-    return answer || true;
+    const response = await callApi(method, path, { body, headers });
+    if (done) showToast(done);
+    return response || true;
   } catch (error) {
-    say(reason(error), { isBad: true, link: error.type });
+    showToast(errorText(error), { isBad: true, link: error.type });
     // The screen showed old data.
     if (error.status === 412) refresh();
   }
@@ -154,7 +215,13 @@ export async function change(method, path, body, { done, headers } = {}) {
 
 // ---- Forms and dialogs
 
-// The properties of an input for `form[name]`.
+/**
+ * The properties of an input for `form[name]`.
+ * @param {Form} form
+ * @param {string} name
+ * @param {Props} [props]
+ * @returns {Props}
+ */
 export const bind = (form, name, props) => ({
   value: form[name] ?? "",
   oninput: (event) => {
@@ -163,6 +230,12 @@ export const bind = (form, name, props) => ({
   },
   ...props,
 });
+
+/**
+ * @param {Form} form
+ * @param {string} name
+ * @returns {Props}
+ */
 export const check = (form, name) => ({
   type: "checkbox",
   checked: !!form[name],
@@ -172,16 +245,23 @@ export const check = (form, name) => ({
   },
 });
 
-export const question = { show: undefined };
+/** @type {{ show: () => Child, isWide?: boolean, isBusy?: boolean, error?: Problem }} */
+export const modal = { show: undefined };
+
+/**
+ * @param {() => Child} show
+ * @param {boolean} isWide
+ */
 export function open(show, isWide = false) {
-  Object.assign(question, { show, isWide, isBusy: false, error: undefined });
+  Object.assign(modal, { show, isWide, isBusy: false, error: undefined });
   draw();
 }
 export const close = () => open(undefined);
 
-// Asks for confirmation, and shows the equivalent command. `form` has the
-// initial values of the fields; `typed` is a name that the user has to type
-// first.
+/**
+ * Asks for confirmation, and shows the equivalent command.
+ * @param {Confirmation} confirmation
+ */
 export function confirm({
   title,
   text,
@@ -194,20 +274,21 @@ export function confirm({
   done,
   run,
 }) {
+  /** @param {Event} event */
   const submit = async (event) => {
     event.preventDefault();
-    Object.assign(question, { isBusy: true, error: undefined });
+    Object.assign(modal, { isBusy: true, error: undefined });
     draw();
     try {
       if (run) await run(form);
       else {
         const [method, path, body, headers] = request(form);
-        await ask(method, path, { body, headers });
+        await callApi(method, path, { body, headers });
       }
       close();
-      if (done) say(done);
+      if (done) showToast(done);
     } catch (error) {
-      Object.assign(question, { isBusy: false, error });
+      Object.assign(modal, { isBusy: false, error });
       draw();
     }
   };
@@ -228,7 +309,7 @@ export function confirm({
           bind(form, "typed", { autocomplete: "off", autofocus: true }),
         ),
       alert(
-        question.error,
+        modal.error,
         action.includes(" ")
           ? action[0].toLowerCase() + action.slice(1)
           : undefined,
@@ -241,16 +322,19 @@ export function confirm({
           "button",
           {
             class: danger ? "danger" : "primary",
-            disabled: question.isBusy || (typed && form.typed !== typed),
+            disabled: modal.isBusy || (typed && form.typed !== typed),
           },
-          question.isBusy ? "Working…" : action,
+          modal.isBusy ? "Working…" : action,
         ),
       ),
     ),
   );
 }
 
-// A link to the explanation of a problem.
+/**
+ * A link to the explanation of a problem.
+ * @param {string} type
+ */
 export const explain = (type) =>
   type &&
   h(
@@ -259,22 +343,30 @@ export const explain = (type) =>
     "What does this mean?",
   );
 
-// The words for a refusal, in all views. `act` is what the user wanted to do.
-export function reason({ status, code, message }, act = "do this") {
+/**
+ * The words for an error, in all views. `act` is what the user wanted to do.
+ * @param {Problem} problem
+ * @param {string} act
+ */
+export function errorText({ status, code, message }, act = "do this") {
   // The etcd API has its own codes.
   if (status === 403 && [7, "permission-denied"].includes(code))
-    return `${who.user || "This token"} may not ${act}. Ask an administrator.`;
+    return `${auth.user || "This token"} may not ${act}. Ask an administrator.`;
   if (status === 401) return `Sign in to ${act}.`;
   if (message.includes("authentication failed"))
     return "The name or the password is wrong.";
   return message.replace("etcdserver: ", "");
 }
 
-// A refusal with its details. If the console has its own words for it, the
-// server's text is folded away.
-export function refusal(error, act) {
-  const text = reason(error, act),
-    more = explain(error.type);
+/**
+ * An error with its details. If the console has its own words for it, the
+ * server's text is folded away.
+ * @param {Problem} error
+ * @param {string} [act]
+ */
+export function errorDetails(error, act) {
+  const text = errorText(error, act);
+  const more = explain(error.type);
   return [
     h("p", text),
     error.errors?.map(({ pointer, detail }) =>
@@ -286,23 +378,34 @@ export function refusal(error, act) {
   ];
 }
 
+/**
+ * @param {Problem} error
+ * @param {string} [act]
+ */
 export const alert = (error, act) =>
-  error && h("div.refusal", { role: "alert" }, refusal(error, act));
+  error && h("div.refusal", { role: "alert" }, errorDetails(error, act));
 
 // ---- Commands
 
+/** @param {string} text */
 const quoted = (text) =>
   /^[\w/:.%-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 
-// The equivalent `curl` command of an action, for incident notes and scripts.
+/**
+ * The equivalent `curl` command of an action, for incident notes and scripts.
+ * @param {string} method
+ * @param {string} path
+ * @param {Json} [body]
+ * @param {Strings} headers
+ */
 export function command(method, path, body, headers = {}) {
   const parts = [quoted(root + path)];
-  const { "content-type": type, ...others } = headers,
-    isJson =
-      body !== undefined &&
-      (typeof body !== "string" || type === "application/json");
+  const { "content-type": type, ...others } = headers;
+  const isJson =
+    body !== undefined &&
+    (typeof body !== "string" || type === "application/json");
   if (method !== (isJson ? "POST" : "GET")) parts.unshift(`-X ${method}`);
-  if (who.token) parts.push('-H "authorization: Bearer $TOKEN"');
+  if (auth.token) parts.push('-H "authorization: Bearer $TOKEN"');
   for (const [name, value] of Object.entries(isJson ? others : headers))
     parts.push(`-H ${quoted(`${name}: ${value}`)}`);
   if (isJson)
@@ -313,6 +416,7 @@ export function command(method, path, body, headers = {}) {
   return `curl ${parts.join(" \\\n  ").replace(/^(-X \w+) \\\n /, "$1")}`;
 }
 
+/** @param {string} text */
 export const code = (text) =>
   h(
     "div.code",
@@ -320,13 +424,17 @@ export const code = (text) =>
     button("Copy", copy, { class: "plain", "aria-label": "Copy command" }),
   );
 
+/** @param {ApiCall} request */
 export const example = (...request) =>
   h("details", h("summary", "Show command"), code(command(...request)));
 
-// `navigator.clipboard` requires HTTPS or localhost; this works everywhere.
+/**
+ * `navigator.clipboard` requires HTTPS or localhost; this works everywhere.
+ * @param {EventOf<MouseEvent>} event
+ */
 function copy(event) {
   getSelection().selectAllChildren(event.target.previousSibling);
-  say(
+  showToast(
     document.execCommand("copy") ? "Copied" : "Selected: press Ctrl C to copy",
   );
 }

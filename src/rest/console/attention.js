@@ -1,20 +1,26 @@
 // The state of the cluster, and everything that needs attention, worst first.
 import { href } from "./app.js";
 import { now } from "./api.js";
-import { bytes, clock, count, many, span } from "./parts.js";
+import { bytes, clock, count, formatMs, plural } from "./components.js";
 
-export const BEHIND = 1000,
-  DISK_LOW = 0.1,
-  LONG_QUEUE = 5,
-  LONG_WAIT_MS = 600000;
+export const BEHIND = 1000;
+export const DISK_LOW = 0.1;
+export const LONG_QUEUE = 5;
+export const LONG_WAIT_MS = 600000;
 
+/** @param {Api["Cluster"]} cluster */
 export function health({ members }) {
-  const voters = members.filter(({ votes }) => votes),
-    there = voters.filter(({ answers }) => answers).length;
-  const needed = Math.floor(voters.length / 2) + 1,
-    spare = there - needed;
-  const respond = `${there} of ${voters.length} members ${there === 1 ? "responds" : "respond"}`;
-  const as = (level, word, text) => ({ level, word, text });
+  const voters = members.filter(({ votes }) => votes);
+  const reachableCount = voters.filter(({ reachable }) => reachable).length;
+  const needed = Math.floor(voters.length / 2) + 1;
+  const spare = reachableCount - needed;
+  const respond = `${reachableCount} of ${voters.length} members ${reachableCount === 1 ? "responds" : "respond"}`;
+  /**
+   * @param {Severity} severity
+   * @param {string} word
+   * @param {string} text
+   */
+  const as = (severity, word, text) => ({ severity, word, text });
   if (spare < 0)
     return as(
       "bad",
@@ -33,30 +39,43 @@ export function health({ members }) {
       "Healthy",
       "One member: when it stops, everything stops.",
     );
-  const bears = spare
+  const tolerance = spare
     ? `The cluster can lose ${spare === 1 ? "one" : spare}`
     : "If one";
-  if (there < voters.length)
+  if (reachableCount < voters.length)
     return as(
       "warn",
-      "Weakened",
-      `${respond}. ${bears} more${spare ? "" : " fails, all writes stop"}.`,
+      "Degraded",
+      `${respond}. ${tolerance} more${spare ? "" : " fails, all writes stop"}.`,
     );
   return as(
     "good",
     "Healthy",
-    `All ${there} members respond. ${bears}${spare ? " and keep working" : " fails, all writes stop"}.`,
+    `All ${reachableCount} members respond. ${tolerance}${spare ? " and keep working" : " fails, all writes stop"}.`,
   );
 }
 
+/** @type {Strings} */
 const alarms = {
   NOSPACE: "Writes fail until there is space",
   CORRUPT: "Its data differs from that of the other members",
   DISKPRESSURE: "Its disk is filling up",
 };
 
+/** @param {Api["Holder"]} holder */
 const held = (holder) => `Held by ${holder?.name ?? "an unnamed session"}`;
 
+/**
+ * @typedef {object} Observed
+ * @property {Api["Cluster"]} cluster
+ * @property {ConfigSet[]} configs
+ * @property {Resource[]} others Queues and schedules.
+ * @property {Api["Lock"][]} locks
+ * @property {Api["LockState"][]} stuck Locks that have been held for long.
+ * @property {Api["Election"][]} elections
+ */
+
+/** @param {Observed} observed */
 export function attention({
   cluster,
   configs = [],
@@ -65,9 +84,16 @@ export function attention({
   stuck = [],
   elections = [],
 }) {
+  /** @type {Notice[]} */
   const found = [];
-  const add = (level, what, why, address) =>
-    found.push({ level, what, why, address });
+  /**
+   * @param {Severity} severity
+   * @param {string} what
+   * @param {string} why
+   * @param {string} [url]
+   */
+  const add = (severity, what, why, url) =>
+    found.push({ severity, what, why, url });
   for (const { alarm, member } of cluster.alarms) {
     add(
       "bad",
@@ -78,11 +104,11 @@ export function attention({
   for (const {
     name,
     id,
-    answers,
+    reachable,
     behind,
     disk: { free_bytes: free, total_bytes: total } = {},
   } of cluster.members) {
-    if (!answers)
+    if (!reachable)
       add(
         "bad",
         `${name || id} does not respond`,
@@ -106,20 +132,26 @@ export function attention({
   for (const {
     app,
     env,
-    rollout: { state, version, applied, failed, forgiven } = {},
+    rollout: {
+      state,
+      version,
+      applied,
+      failed,
+      ignored_failures: ignored,
+    } = {},
   } of configs) {
-    const address = href("configuration", [app, env]),
-      rollout = `Rollout of ${app}/${env}`;
-    const failure = `Release ${version} failed on ${many(failed, "client")}`;
-    if (state === "halted") add("bad", `${rollout} halted`, failure, address);
-    if (state === "running" && failed > forgiven)
-      add("warn", `${rollout} has failures`, failure, address);
+    const url = href("configuration", [app, env]);
+    const rollout = `Rollout of ${app}/${env}`;
+    const failure = `Release ${version} failed on ${plural(failed, "client")}`;
+    if (state === "halted") add("bad", `${rollout} halted`, failure, url);
+    if (state === "running" && failed > ignored)
+      add("warn", `${rollout} has failures`, failure, url);
     if (state === "paused" || state === "ready")
       add(
         "warn",
         `${rollout} is ${state}`,
-        `Release ${version} reached ${many(applied, "client")}`,
-        address,
+        `Release ${version} reached ${plural(applied, "client")}`,
+        url,
       );
   }
   for (const { name, leader } of elections)
@@ -131,11 +163,11 @@ export function attention({
         href("elections", [name]),
       );
   for (const { name, holder, queue: [first] = [] } of stuck) {
-    const waited = now() - new Date(first?.since);
+    const waited = now() - Date.parse(first?.since);
     if (waited > LONG_WAIT_MS)
       add(
         "warn",
-        `${first.name ?? first.session} has waited ${span(waited)} for ${name}`,
+        `${first.name ?? first.session} has waited ${formatMs(waited)} for ${name}`,
         held(holder),
         href("locks", [name]),
       );
@@ -150,25 +182,25 @@ export function attention({
       );
   }
   for (const { kind, name, state } of others) {
-    const address = href("queues", [`${kind}/${name}`]);
+    const url = href("queues", [`${kind}/${name}`]);
     if (name.endsWith(".dead") && state.messages) {
       add(
         "warn",
-        `${many(state.messages, "dead letter")} in ${name.slice(0, -5)}`,
+        `${plural(state.messages, "dead letter")} in ${name.slice(0, -5)}`,
         "Set aside after too many attempts",
-        address,
+        url,
       );
     }
     if (state.skipped && !state.paused) {
       add(
         "warn",
-        `${name} skipped ${many(state.skipped, "run")}`,
+        `${name} skipped ${plural(state.skipped, "run")}`,
         `The last run, of ${clock(state.last_at)}, is not done`,
-        address,
+        url,
       );
     }
   }
   return found.sort(
-    (a, b) => (a.level === "bad" ? 0 : 1) - (b.level === "bad" ? 0 : 1),
+    (a, b) => (a.severity === "bad" ? 0 : 1) - (b.severity === "bad" ? 0 : 1),
   );
 }

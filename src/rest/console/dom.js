@@ -5,56 +5,109 @@
 
 const SVG = "http://www.w3.org/2000/svg";
 
-// Makes a node: `h('span.quiet', { title: '…' }, 'text')`. The properties are
-// optional. A node with a `key` keeps its identity when it moves. `ready` is
-// called once, when the node is in the document.
-export function h(name, props, ...kids) {
-  if (
-    typeof props !== "object" ||
-    props === null ||
-    props.tag ||
-    Array.isArray(props)
-  )
-    return h(name, {}, props, ...kids);
+/**
+ * Makes a node: `h('span.quiet', { title: '…' }, 'text')`. The properties are
+ * optional. A node with a `key` keeps its identity when it moves. `ready` is
+ * called once, when the node is in the document.
+ * @param {string} name
+ * @param {Props | Child} [props]
+ * @param {...Child} children
+ * @returns {VNode}
+ */
+export function h(name, props, ...children) {
+  if (isChild(props)) return h(name, {}, props, ...children);
   const [tag, ...classes] = name.split(".");
   if (classes.length)
     props = {
       ...props,
       class: [...classes, props.class].filter(Boolean).join(" "),
     };
-  return {
-    tag,
-    props,
-    kids: kids
-      .flat(Infinity)
-      .filter((kid) => kid || kid === 0)
-      .map((kid) => (kid.tag ? kid : String(kid))),
-  };
+  return { tag, props, children: flatten(children) };
 }
 
-export const field = (label, tag, props, ...kids) =>
-  h("label", h("span", label), h(tag, props, ...kids));
-export const link = (href, ...kids) => h("a", { href }, kids);
+/**
+ * @param {Props | Child} value
+ * @returns {value is Child}
+ */
+const isChild = (value) =>
+  typeof value !== "object" ||
+  value === null ||
+  "tag" in value ||
+  Array.isArray(value);
+
+/**
+ * Leaves out absent children, and turns all that are not nodes into text.
+ * @param {Child} child
+ * @returns {VNode["children"]}
+ */
+function flatten(child) {
+  if (Array.isArray(child)) return child.flatMap(flatten);
+  if (!child && child !== 0) return [];
+  return [typeof child === "object" && child.tag ? child : String(child)];
+}
+
+/** @param {VNode | string} child */
+const keyOf = (child) =>
+  typeof child === "string" ? undefined : child.props.key;
+
+export const activeElement = () =>
+  /** @type {HTMLElement} */ (document.activeElement);
+
+/**
+ * @param {Child} label
+ * @param {string} tag
+ * @param {Props} props
+ * @param {...Child} children
+ */
+export const field = (label, tag, props, ...children) =>
+  h("label", h("span", label), h(tag, props, ...children));
+
+/**
+ * @param {string} href
+ * @param {...Child} children
+ */
+export const link = (href, ...children) => h("a", { href }, children);
+
+/**
+ * @param {Child} text
+ * @param {Props["onclick"]} onclick
+ * @param {Props} [props]
+ */
 export const button = (text, onclick, props) =>
   h("button", { type: "button", onclick, ...props }, text);
 export const risky = { class: "danger quiet" };
-export const find = (selector) => document.querySelector(selector);
-export const quiet = (...kids) => h("span.quiet", kids);
 
-export function render(parent, kids) {
-  const focused = document.activeElement;
-  patch(parent, h("", kids).kids);
+/**
+ * @param {string} selector
+ * @returns {HTMLElement}
+ */
+export const find = (selector) => document.querySelector(selector);
+
+/** @param {...Child} children */
+export const quiet = (...children) => h("span.quiet", children);
+
+/**
+ * @param {Element} parent
+ * @param {Child} children
+ */
+export function render(parent, children) {
+  const focused = activeElement();
+  patch(parent, flatten(children));
   if (focused !== document.activeElement && focused?.isConnected)
     focused.focus({ preventScroll: true });
 }
 
-function patch(parent, kids) {
-  if (parent.props?.role === "rowgroup") reuse(parent, kids);
-  const keyed = keep(parent, kids);
+/**
+ * @param {Element} parent
+ * @param {VNode["children"]} children
+ */
+function patch(parent, children) {
+  if (parent.props?.role === "rowgroup") reuse(parent, children);
+  const keyed = keyedNodes(parent, children);
   let at = parent.firstChild;
-  for (const kid of kids) {
-    const key = kid.props?.key;
-    const name = kid.tag ?? "#text";
+  for (const child of children) {
+    const key = keyOf(child);
+    const name = typeof child === "string" ? "#text" : child.tag;
     const fits =
       at &&
       at.key === undefined &&
@@ -65,15 +118,16 @@ function patch(parent, kids) {
       create(name, key, parent);
     if (node === at) at = at.nextSibling;
     else parent.insertBefore(node, at);
-    if (!kid.tag) {
-      if (node.data !== kid) node.data = kid;
+    if (typeof child === "string") {
+      if (node.nodeValue !== child) node.nodeValue = child;
       continue;
     }
-    dress(node, kid.props);
-    patch(node, kid.kids);
+    const element = /** @type {HTMLElement} */ (node);
+    setProps(element, child.props);
+    patch(element, child.children);
     if (!node.isReady) {
       node.isReady = true;
-      kid.props.ready?.(node);
+      child.props.ready?.(element);
     }
   }
   while (at) {
@@ -83,11 +137,15 @@ function patch(parent, kids) {
   }
 }
 
-// Gives the new keys to the old rows if all keys are new, as after a jump of
-// the scroll bar. The browser then keeps their styles.
-function reuse(parent, kids) {
-  const rows = [...parent.children],
-    keys = kids.map((kid) => kid.props.key);
+/**
+ * Gives the new keys to the old rows if all keys are new, as after a jump of
+ * the scroll bar. The browser then keeps their styles.
+ * @param {Element} parent
+ * @param {VNode["children"]} children
+ */
+function reuse(parent, children) {
+  const rows = [...parent.children];
+  const keys = children.map(keyOf);
   if (
     parent.contains(document.activeElement) ||
     rows.some((row) => keys.includes(row.key))
@@ -98,20 +156,31 @@ function reuse(parent, kids) {
   });
 }
 
-// The nodes with keys that remain. Removes the others first, so that the nodes
-// behind them need not move.
-function keep(parent, kids) {
-  let keyed, wanted;
+/**
+ * The nodes with keys that remain. Removes the others first, so that the nodes
+ * behind them need not move.
+ * @param {Element} parent
+ * @param {VNode["children"]} children
+ * @returns {Map<Props["key"], ChildNode>}
+ */
+function keyedNodes(parent, children) {
+  let keyed;
+  let wanted;
   for (let node = parent.firstChild, next; node; node = next) {
     next = node.nextSibling;
     if (node.key === undefined) continue;
-    wanted ??= new Set(kids.map((kid) => kid.props?.key));
+    wanted ??= new Set(children.map(keyOf));
     if (wanted.has(node.key)) (keyed ??= new Map()).set(node.key, node);
     else node.remove();
   }
   return keyed;
 }
 
+/**
+ * @param {string} name
+ * @param {Props["key"]} key
+ * @param {Element} parent
+ */
 function create(name, key, parent) {
   if (name === "#text") return document.createTextNode("");
   const inSvg = name === "svg" || parent.namespaceURI === SVG;
@@ -122,14 +191,18 @@ function create(name, key, parent) {
   return node;
 }
 
-function dress(node, props) {
+/**
+ * @param {HTMLElement} node
+ * @param {Props} props
+ */
+function setProps(node, props) {
   const before = node.props ?? {};
   for (const name in { ...before, ...props }) {
     const value = props[name];
     if (value === before[name] || name === "key" || name === "ready") continue;
     if (name === "style") style(node, before.style, value);
     else if (name.startsWith("on") || name === "checked" || name === "value")
-      node[name] = value ?? null;
+      Reflect.set(node, name, value ?? null);
     else if (value === undefined || value === null || value === false)
       node.removeAttribute(name);
     else
@@ -141,9 +214,14 @@ function dress(node, props) {
   node.props = props;
 }
 
+/**
+ * @param {HTMLElement} node
+ * @param {Props["style"]} before
+ * @param {Props["style"]} now
+ */
 function style(node, before = {}, now = {}) {
   for (const part in { ...before, ...now }) {
     if (now[part] !== before[part])
-      node.style.setProperty(part, now[part] ?? "");
+      node.style.setProperty(part, String(now[part] ?? ""));
   }
 }

@@ -1,35 +1,35 @@
 // The console: its frame, keyboard shortcuts, and the current view.
 import {
   alert,
-  ask,
+  auth,
   bind,
+  callApi,
   close,
   confirm,
+  connection,
+  dismissToast,
   draw,
   drawSoon,
+  endFrame,
   explain,
   go,
   href,
   isSilent,
-  line,
   live,
+  modal,
   onChange,
   onDraw,
   open,
   page,
   pane,
-  question,
-  readAddress,
-  said,
-  settle,
+  readUrl,
+  root,
   signIn,
-  unsay,
-  who,
+  toasts,
 } from "./app.js";
 import { health } from "./attention.js";
 import { palette } from "./palette.js";
 import {
-  askLeases,
   button,
   clock,
   field,
@@ -37,10 +37,11 @@ import {
   h,
   icon,
   link,
+  pollLeases,
   render,
   seats,
   step,
-} from "./parts.js";
+} from "./components.js";
 import * as access from "./views/access.js";
 import * as configuration from "./views/configuration.js";
 import * as elections from "./views/elections.js";
@@ -49,9 +50,9 @@ import * as keys from "./views/keys.js";
 import * as locks from "./views/locks.js";
 import * as overview from "./views/overview.js";
 import * as queues from "./views/queues.js";
-import * as reference from "./views/reference.js";
 import * as sessions from "./views/sessions.js";
 
+/** @type {Record<string, View>} */
 const views = {
   overview,
   locks,
@@ -62,17 +63,17 @@ const views = {
   flags,
   keys,
   access,
-  reference,
 };
 const groups = [
   ["overview"],
   ["locks", "elections", "sessions", "queues"],
   ["configuration", "flags", "keys"],
-  ["access", "reference"],
 ];
 const letters = Object.fromEntries(Object.keys(views).map((id) => [id[0], id]));
 
 const search = () => palette(views);
+
+/** @param {string} id */
 const tab = (id) =>
   h(
     "a",
@@ -89,15 +90,22 @@ const tab = (id) =>
 
 let isMenuOpen = false;
 
-function side(members) {
-  // Only administrators may list all namespaces; other users enter the name of
-  // theirs.
-  const known = live("v1/namespaces?limit=1000", 15000).items,
-    names = [...new Set([page.ns, ...known.map(({ name }) => name)])].sort();
+/** @param {Api["Member"][]} members */
+function sidebar(members) {
+  /**
+   * Only administrators may list all namespaces; other users enter the name of
+   * theirs.
+   * @type {Api["NamespaceDocument"][]}
+   */
+  const known = live("v1/namespaces?limit=1000", 15000).items;
+  const names = [
+    ...new Set([page.ns, ...known.map(({ name }) => name)]),
+  ].sort();
+  /** @param {EventOf<Event, HTMLInputElement>} event */
   const choose = ({ target }) => {
     if (target.value) return go(href(page.view, [], {}, target.value));
     target.value = page.ns;
-    another();
+    chooseNamespace();
   };
   return h(
     "nav.side",
@@ -133,22 +141,27 @@ function side(members) {
     ),
     groups.map((ids) => h("div", ids.map(tab))),
     h(
+      "div",
+      tab("access"),
+      link(`${root}docs`, icon("reference"), "API reference"),
+    ),
+    h(
       "footer",
-      who.user !== undefined &&
+      auth.user !== undefined &&
         live("v1/me", 10000).value?.authentication &&
-        h("a.me", { href: href("access") }, who.user || "signed in by token"),
+        h("a.me", { href: href("access") }, auth.user || "signed in by token"),
       h(
         "span.live",
         { class: (isSilent() || !members) && "warn" },
-        isSilent() ? "Silent" : members ? "Live" : "Loading",
+        isSilent() ? "Offline" : members ? "Live" : "Loading",
       ),
-      button(isDark() ? "Light" : "Dark", turnLight, { class: "plain" }),
+      button(isDark() ? "Light" : "Dark", toggleTheme, { class: "plain" }),
       button("?", keyboard, { class: "plain", "aria-label": "Keyboard" }),
     ),
   );
 }
 
-const another = () =>
+const chooseNamespace = () =>
   confirm({
     title: "Open another namespace",
     text: "A namespace exists once it has data.",
@@ -166,12 +179,15 @@ const another = () =>
     run: async ({ name }) => go(href(page.view, [], {}, name)),
   });
 
-// Warns about old data, with links to the consoles of the other members.
+/**
+ * Warns about old data, with links to the consoles of the other members.
+ * @param {Api["Cluster"]} cluster
+ */
 function warning(cluster) {
   if (isSilent()) {
     const others =
       cluster?.members.filter(
-        ({ id, answers }) => answers && id !== cluster.answered_by,
+        ({ id, reachable }) => reachable && id !== cluster.served_by,
       ) ?? [];
     const links = others.map(({ name, client_urls: [url] }, at) => [
       at > 0 && " or ",
@@ -180,14 +196,14 @@ function warning(cluster) {
     return h(
       "div.lost",
       { key: "lost", role: "status" },
-      h("b", `No answer since ${clock(line.heard)}.`),
+      h("b", `No response since ${clock(connection.lastResponseAt)}.`),
       " You are looking at the state of that moment. ",
       links.length > 0 && ["Try ", links, "."],
     );
   }
-  const { level, word, text } = cluster ? health(cluster) : {};
+  const { severity, word, text } = cluster ? health(cluster) : {};
   return (
-    level === "bad" &&
+    severity === "bad" &&
     page.view !== "overview" &&
     h(
       "div.lost.bad",
@@ -218,57 +234,67 @@ const tabs = () =>
     ),
   );
 
-// Without `leave`, the dialog cannot be closed.
-const dialog = (key, content, leave) =>
+/**
+ * Without `onClose`, the dialog cannot be closed.
+ * @param {string} key
+ * @param {() => Child} content
+ * @param {() => void} [onClose]
+ */
+const dialog = (key, content, onClose) =>
   h(
     "dialog",
     {
       key,
-      class: question.isWide && leave && "wide",
+      class: modal.isWide && onClose && "wide",
       "aria-label": "Dialog",
       oncancel: (event) => {
         event.preventDefault();
-        leave?.();
+        onClose?.();
       },
       onclick: (event) => {
-        if (event.target.tagName === "DIALOG") leave?.();
+        if (event.target.tagName === "DIALOG") onClose?.();
       },
+      /** @param {HTMLDialogElement} node */
       ready: (node) => {
         node.showModal();
-        node.querySelector("[autofocus]")?.focus();
+        /** @type {HTMLElement} */
+        const first = node.querySelector("[autofocus]");
+        first?.focus();
       },
     },
     content(),
   );
 
-const message = (said) =>
+/** @param {Toast} toast */
+const message = (toast) =>
   h(
     "div",
-    { key: said.id, class: said.isBad && "bad" },
-    h("span", said.text),
-    explain(said.link),
-    said.undo &&
+    { key: toast.id, class: toast.isBad && "bad" },
+    h("span", toast.text),
+    explain(toast.link),
+    toast.undo &&
       button(
         "Undo",
         () => {
-          said.undo();
-          unsay(said);
+          toast.undo();
+          dismissToast(toast);
         },
         { class: "plain" },
       ),
-    button(icon("close"), () => unsay(said), {
+    button(icon("close"), () => dismissToast(toast), {
       class: "plain",
       "aria-label": "Dismiss",
     }),
   );
 
 onDraw(() => {
-  const view = views[page.view] ?? overview,
-    cluster = live("v1/cluster", 2000).value,
-    content = shown(view);
-  askLeases();
+  const view = views[page.view] ?? overview;
+  /** @type {Api["Cluster"]} */
+  const cluster = live("v1/cluster", 2000).value;
+  const content = renderView(view);
+  pollLeases();
   render(document.getElementById("console"), [
-    side(cluster?.members),
+    sidebar(cluster?.members),
     warning(cluster),
     h(
       "main",
@@ -281,23 +307,31 @@ onDraw(() => {
       content,
     ),
     tabs(),
-    question.show && dialog("question", question.show, close),
-    who.isWanted && dialog("sign-in", signInFirst),
-    h("div.said", { role: "status", key: "said" }, said.slice(-3).map(message)),
+    modal.show && dialog("question", modal.show, close),
+    auth.needsSignIn && dialog("sign-in", signInForm),
+    h(
+      "div.toasts",
+      { role: "status", key: "toasts" },
+      toasts.slice(-3).map(message),
+    ),
   ]);
-  settle();
+  endFrame();
   measure();
   document.title = `${page.parts.at(-1) ?? view.title} · ${page.ns} · Quorate`;
-  sign(isSilent() ? "warn" : cluster ? health(cluster).level : "good");
+  setFavicon(isSilent() ? "warn" : cluster ? health(cluster).severity : "good");
 });
 
+/** @param {EventOf<Event>} event */
 const onscroll = ({ target }) => {
   pane.top = target.scrollTop;
   draw();
 };
 
-// Contains the error of a view, so that the other views remain usable.
-function shown(view) {
+/**
+ * Contains the error of a view, so that the other views remain usable.
+ * @param {View} view
+ */
+function renderView(view) {
   try {
     return view.show();
   } catch (error) {
@@ -309,16 +343,19 @@ function shown(view) {
   }
 }
 
-// The tab's icon shows the state of the cluster too.
-function sign(level) {
+/**
+ * The tab's icon shows the state of the cluster too.
+ * @param {Severity} severity
+ */
+function setFavicon(severity) {
   const colour = { good: "%230b7a4b", warn: "%23c98500", bad: "%23c4362a" }[
-    level
+    severity
   ];
   const seats = `<path d='M5 21h0M16 9h0M27 21h0' stroke='${colour}' stroke-width='9.6' stroke-linecap='round'/>`;
   const icon = find("link[rel=icon]");
-  if (icon.title !== level)
+  if (icon.title !== severity)
     Object.assign(icon, {
-      title: level,
+      title: severity,
       href: `data:image/svg+xml,<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 32 32'>${seats}</svg>`,
     });
 }
@@ -326,8 +363,8 @@ function sign(level) {
 // Measures the page for tables, and draws the view again if the size has
 // changed.
 function measure() {
-  const height = find("main").clientHeight,
-    width = find(".list").clientWidth;
+  const height = find("main").clientHeight;
+  const width = find(".list").clientWidth;
   const rows = find(".rows")?.offsetTop ?? pane.rows;
   if (rows !== pane.rows || width !== pane.width || height !== pane.height)
     drawSoon();
@@ -336,15 +373,18 @@ function measure() {
 
 // ---- Signing in
 
+/** @type {Form} */
 const form = {};
-async function enter(event) {
+
+/** @param {Event} event */
+async function submitSignIn(event) {
   event.preventDefault();
   form.error = undefined;
   try {
     await signIn(form.user ?? "", form.secret);
     form.secret = "";
     // An access token may belong to another namespace than the current one.
-    const { namespace } = await ask("GET", "v1/me");
+    const { namespace } = await callApi("GET", "v1/me");
     if (namespace && page.ns === "default")
       go(href(page.view, [], {}, namespace));
   } catch (error) {
@@ -353,10 +393,10 @@ async function enter(event) {
   draw();
 }
 
-const signInFirst = () =>
+const signInForm = () =>
   h(
     "form.question",
-    { onsubmit: enter },
+    { onsubmit: submitSignIn },
     h("h2", "Sign in"),
     h(
       "p",
@@ -421,22 +461,25 @@ const keyboard = () =>
   );
 
 const CHORD_MS = 1200;
+
+/** @type {Record<string, number>} */
 const moves = { j: 1, ArrowDown: 1, k: -1, ArrowUp: -1 };
-let going = 0;
+let chordStartedAt = 0;
 addEventListener("keydown", (event) => {
-  const { key, target } = event,
-    isTyping = target.matches?.("input, textarea, select"),
-    isChord = event.metaKey || event.ctrlKey;
-  if (who.isWanted) return;
+  const { key } = event;
+  const target = /** @type {HTMLElement} */ (event.target);
+  const isTyping = target.matches?.("input, textarea, select");
+  const isChord = event.metaKey || event.ctrlKey;
+  if (auth.needsSignIn) return;
   if (isChord && key.toLowerCase() === "k") search();
-  else if (question.show || isChord || event.altKey) return;
+  else if (modal.show || isChord || event.altKey) return;
   else if (key === "Escape")
     isTyping ? target.blur() : find(".panel > header a")?.click();
   else if (isTyping) return;
-  else if (Date.now() - going < CHORD_MS && letters[key]) {
-    going = 0;
+  else if (Date.now() - chordStartedAt < CHORD_MS && letters[key]) {
+    chordStartedAt = 0;
     go(href(letters[key]));
-  } else if (key === "g") going = Date.now();
+  } else if (key === "g") chordStartedAt = Date.now();
   else if (key === "/") find(".search input")?.focus();
   else if (key === "?") keyboard();
   else if (key in moves) step(moves[key]);
@@ -450,7 +493,7 @@ const isDark = () =>
   localStorage.scheme
     ? localStorage.scheme === "dark"
     : matchMedia("(prefers-color-scheme: dark)").matches;
-function turnLight() {
+function toggleTheme() {
   document.documentElement.dataset.scheme = localStorage.scheme = isDark()
     ? "light"
     : "dark";
@@ -460,13 +503,13 @@ if (localStorage.scheme)
   document.documentElement.dataset.scheme = localStorage.scheme;
 
 addEventListener("hashchange", () => {
-  question.show = undefined;
-  const before = page.view + page.ns,
-    selected = find(".row [aria-current]");
-  readAddress();
+  modal.show = undefined;
+  const before = page.view + page.ns;
+  const selected = find(".row [aria-current]");
+  readUrl();
   if (before !== page.view + page.ns) {
     find("main").scrollTop = pane.top = 0;
-    said.filter(({ isBad }) => isBad).forEach(unsay);
+    toasts.filter(({ isBad }) => isBad).forEach(dismissToast);
   }
   draw();
   // Closing the details moves the focus back to their row.
@@ -477,5 +520,5 @@ onChange(drawSoon);
 setInterval(() => {
   if (!document.hidden) drawSoon();
 }, 1000);
-readAddress();
+readUrl();
 draw();

@@ -9,55 +9,62 @@ import {
   live,
   open,
   page,
-  place,
+  routeOf,
 } from "./app.js";
-import { called, h, icon, name } from "./parts.js";
+import { h, icon, kindName, name } from "./components.js";
 
-let text = "",
-  at = 0;
+let text = "";
+let at = 0;
 
+/** @param {Record<string, View>} views */
 function results(views) {
   const word = text.trim().toLowerCase();
+  /** @type {Resource[]} */
   const found = word
     ? live(api(`resources?match=${enc(word)}&limit=12`), 5000).items
     : [];
-  const spaces = live("v1/namespaces?limit=1000", 15000).items;
+  /** @type {Api["NamespaceDocument"][]} */
+  const namespaces = live("v1/namespaces?limit=1000", 15000).items;
   return [
     ...found.map(({ kind, name: what, resource }) => {
-      const { view, address } = place(resource);
-      return { what: name(what), kind: called(kind), sign: view, address };
+      const { view, url } = routeOf(resource);
+      return { what: name(what), kind: kindName(kind), icon: view, url };
     }),
     ...Object.entries(views)
       .filter(([, { title }]) => title.toLowerCase().includes(word))
       .map(([id, { title }]) => ({
         what: title,
         kind: "View",
-        sign: id,
-        address: href(id),
+        icon: id,
+        url: href(id),
       })),
-    ...spaces
+    ...namespaces
       .filter(
-        (space) => space.name !== page.ns && word && space.name.includes(word),
+        (namespace) =>
+          namespace.name !== page.ns && word && namespace.name.includes(word),
       )
-      .map((space) => ({
-        what: space.name,
+      .map((namespace) => ({
+        what: namespace.name,
         kind: "Namespace",
-        sign: "keys",
-        address: href(page.view, [], {}, space.name),
+        icon: "keys",
+        url: href(page.view, [], {}, namespace.name),
       })),
   ];
 }
 
+/** @param {Record<string, View>} views */
 export function palette(views) {
   text = "";
   at = 0;
   open(() => {
     const all = results(views);
     at = Math.min(at, Math.max(0, all.length - 1));
-    const take = ({ address }) => {
+    /** @param {{ url: string }} result */
+    const take = ({ url }) => {
       close();
-      go(address);
+      go(url);
     };
+    /** @param {KeyboardEvent} event */
     const keys = (event) => {
       const by = { ArrowDown: 1, ArrowUp: -1 }[event.key];
       if (event.key === "Enter" && all[at]) take(all[at]);
@@ -102,7 +109,7 @@ export function palette(views) {
               "aria-selected": String(index === at),
               onclick: () => take(found),
             },
-            icon(found.sign),
+            icon(found.icon),
             h("span", found.what),
             h("span.quiet", found.kind),
           ),

@@ -1,46 +1,55 @@
 // Tables. Only visible rows are in the document, and no row moves while the
 // pointer is on the table.
-import { draw, memo, page, pane, set } from "./app.js";
-import { find, h } from "./dom.js";
+import { draw, memo, page, pane, setParams } from "./app.js";
+import { activeElement, find, h } from "./dom.js";
 
-const ROWS_BEYOND = 6;
+const OVERSCAN_ROWS = 6;
 const isPhone = () => pane.width < 640;
 const height = () => (isPhone() ? 60 : 40);
 const natural = new Intl.Collator("en", { numeric: true }).compare;
 
-// Sorts rows by the value of `by`, with `web-2` before `web-10`. Rows without a
-// value come last.
+/**
+ * Sorts rows by the value of `by`, with `web-2` before `web-10`. Rows without a
+ * value come last.
+ * @template T
+ * @param {T[]} rows
+ * @param {(row: T) => string | number} by
+ * @param {number} sign
+ */
 export const order = (rows, by, sign = 1) =>
   rows
-    .map((row) => [by(row), row])
+    .map((row) => ({ value: by(row), row }))
     .sort(
-      ([a], [b]) =>
-        (a === undefined) - (b === undefined) ||
-        sign * (typeof a === "number" ? a - b : natural(a, b)),
+      ({ value: a }, { value: b }) =>
+        Number(a === undefined) - Number(b === undefined) ||
+        sign * (typeof a === "number" ? a - Number(b) : natural(a, String(b))),
     )
-    .map(([, row]) => row);
+    .map(({ row }) => row);
 
 // The last order of the rows in each table.
 const orders = new Map();
-let pointing;
 
-// `columns`: { head, cell, small, sort, width, from }. Only phones show
-// `small`. A width is a share or a length. A column needs a list of `from`
-// pixels.
+/** @type {string} */
+let hoveredTable;
+
+/**
+ * @template T
+ * @param {Table<T>} table
+ */
 export function table({
   id,
   rows,
   columns,
-  address,
+  url,
   selected,
   key = (row) => row.id ?? row.name,
 }) {
   const shown = columns.filter((column) => pane.width >= (column.from ?? 0));
   const sorted = arrange(id, rows, columns, key);
-  const tall = height(),
-    above = pane.top - pane.rows;
-  const first = Math.max(0, Math.floor(above / tall) - ROWS_BEYOND);
-  const last = Math.ceil((above + pane.height) / tall) + ROWS_BEYOND;
+  const rowHeight = height();
+  const above = pane.top - pane.rows;
+  const first = Math.max(0, Math.floor(above / rowHeight) - OVERSCAN_ROWS);
+  const last = Math.ceil((above + pane.height) / rowHeight) + OVERSCAN_ROWS;
   const current =
     selected === undefined
       ? -1
@@ -50,13 +59,17 @@ export function table({
       typeof width === "number" ? `minmax(0, ${width}fr)` : width,
     )
     .join(" ");
+  /**
+   * @param {Table<T>["rows"][number]} row
+   * @param {number} index
+   */
   const row = (row, index) => {
-    const at = first + index,
-      isCurrent = at === current;
+    const at = first + index;
+    const isCurrent = at === current;
     const tabindex = at === Math.max(current, first) ? 0 : -1;
-    const link = address &&
+    const link = url &&
       !row.gone && {
-        href: address(row),
+        href: url(row),
         "data-at": at,
         "aria-current": isCurrent,
         tabindex,
@@ -70,18 +83,18 @@ export function table({
         role: "row",
         key: key(row),
         class: state,
-        style: { top: `${at * tall}px` },
+        style: { top: `${at * rowHeight}px` },
         "aria-rowindex": at + 2,
       },
-      shown.map((column, place) =>
+      shown.map((column, columnIndex) =>
         h(
           "span",
           { role: "cell", class: column.end && "end" },
-          link && !place
+          link && !columnIndex
             ? h("a", link, content(column, row))
             : content(column, row),
           isPhone() &&
-            place > 0 &&
+            columnIndex > 0 &&
             !!column.sort?.(row) &&
             h("small", column.head),
         ),
@@ -103,12 +116,12 @@ export function table({
       "div.rows",
       {
         role: "rowgroup",
-        style: { height: `${sorted.length * tall}px` },
+        style: { height: `${sorted.length * rowHeight}px` },
         onpointerenter: (event) => {
-          if (event.pointerType === "mouse") pointing = id;
+          if (event.pointerType === "mouse") hoveredTable = id;
         },
         onpointerleave: () => {
-          pointing = undefined;
+          hoveredTable = undefined;
           draw();
         },
       },
@@ -117,10 +130,24 @@ export function table({
   );
 }
 
+/**
+ * @template T
+ * @param {Column<T>} column
+ * @param {T} row
+ */
 const content = ({ cell, small }, row) => [
   cell(row),
   isPhone() && small && h("small", small(row)),
 ];
+
+/**
+ * @template T
+ * @param {string} head
+ * @param {number} width
+ * @param {(row: T) => Child} cell
+ * @param {(row: T) => Child} small
+ * @returns {Column<T & { name?: string }>}
+ */
 export const named = (head, width, cell, small) => ({
   head,
   width,
@@ -129,12 +156,15 @@ export const named = (head, width, cell, small) => ({
   sort: (row) => row.name,
 });
 
-// With `most`, the highest value comes first.
-function heading({ head, sort, end, most = false }) {
-  const { sort: by = "" } = page.params,
-    isSecond = by.startsWith("-"),
-    down = isSecond !== most,
-    isSorting = by.replace("-", "") === head;
+/**
+ * @template T
+ * @param {Column<T>} column
+ */
+function heading({ head, sort, end, descending = false }) {
+  const { sort: by = "" } = page.params;
+  const isSecond = by.startsWith("-");
+  const down = isSecond !== descending;
+  const isSorting = by.replace("-", "") === head;
   const next = !isSorting ? head : isSecond ? "" : `-${head}`;
   return h(
     "span",
@@ -146,7 +176,7 @@ function heading({ head, sort, end, most = false }) {
     sort
       ? h(
           "button.plain",
-          { onclick: () => set({ sort: next }) },
+          { onclick: () => setParams({ sort: next }) },
           head,
           isSorting && (down ? " ↓" : " ↑"),
         )
@@ -154,28 +184,42 @@ function heading({ head, sort, end, most = false }) {
   );
 }
 
-// Sorts by the chosen column. While the pointer is on the table, rows keep
-// their order.
+/**
+ * Sorts by the chosen column. While the pointer is on the table, rows keep
+ * their order.
+ * @template T
+ * @param {string} id
+ * @param {T[]} rows
+ * @param {Column<T>[]} columns
+ * @param {(row: T) => string} key
+ * @returns {T[]}
+ */
 function arrange(id, rows, columns, key) {
-  const { sort = "" } = page.params,
-    isHeld = pointing === id,
-    asked = `${page.ns}?${page.query}`;
+  const { sort = "" } = page.params;
+  const isHeld = hoveredTable === id;
+  const query = `${page.ns}?${page.query}`;
   const before = orders.get(id);
-  const sorted = memo(`order of ${id}`, [rows, asked, isHeld], () => {
+  const sorted = memo(`order of ${id}`, [rows, query, isHeld], () => {
     if (
       isHeld &&
-      before?.asked === asked &&
+      before?.query === query &&
       before.rows.length < 2 * rows.length + 100
     )
       return inPlace(before.rows, rows, key);
     const by = columns.find(({ head }) => head === sort.replace("-", ""))?.sort;
     return by ? order(rows, by, sort.startsWith("-") ? -1 : 1) : rows;
   });
-  orders.set(id, { rows: sorted, asked });
+  orders.set(id, { rows: sorted, query });
   return sorted;
 }
 
-// Removed rows keep their place, and new ones come last.
+/**
+ * Removed rows keep their position, and new ones come last.
+ * @template T
+ * @param {T[]} before
+ * @param {T[]} rows
+ * @param {(row: T) => string} key
+ */
 function inPlace(before, rows, key) {
   const now = new Map(rows.map((row) => [key(row), row]));
   const kept = before.map((row) => {
@@ -186,14 +230,16 @@ function inPlace(before, rows, key) {
   return [...kept, ...now.values()];
 }
 
-// Moves the focus through a table, even to rows that are not in the document
-// yet.
+/**
+ * Moves the focus through a table, even to rows that are not in the document
+ * yet.
+ * @param {number} by
+ */
 export function step(by) {
   const from =
-    document.activeElement?.dataset?.at ??
-    find('.row [tabindex="0"]')?.dataset.at;
-  const main = find("main"),
-    isOnRow = document.activeElement?.dataset?.at !== undefined;
+    activeElement()?.dataset?.at ?? find('.row [tabindex="0"]')?.dataset.at;
+  const main = find("main");
+  const isOnRow = activeElement()?.dataset?.at !== undefined;
   const at = Number(from) + (isOnRow ? by : 0);
   if (!(at >= 0)) return;
   const top = pane.rows + at * height();

@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 
 use crate::problem::Problem;
 use crate::request::caller::Caller;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::timestamp::Timestamp;
@@ -19,23 +19,23 @@ use crate::state::Rest;
 /// A cluster.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Cluster, example = json!({
-    "id": "28d0874b71795e31", "answered_by": "8e9e05c52164694d", "term": 3, "level": 1, "leader_since": "2026-12-22T03:00:00.120Z", "alarms": [], "waiting": [],
+    "id": "28d0874b71795e31", "served_by": "8e9e05c52164694d", "term": 3, "cluster_version": 1, "leader_since": "2026-12-22T03:00:00.120Z", "alarms": [], "waiting": [],
     "members": [{
-        "id": "8e9e05c52164694d", "name": "a", "role": "leader", "votes": true, "answers": true,
-        "newest_level": 1, "peer_urls": ["http://10.0.0.1:2380"], "client_urls": ["http://10.0.0.1:2379"],
+        "id": "8e9e05c52164694d", "name": "a", "role": "leader", "votes": true, "reachable": true,
+        "max_cluster_version": 1, "peer_urls": ["http://10.0.0.1:2380"], "client_urls": ["http://10.0.0.1:2379"],
         "started_at": "2026-12-20T10:00:00.000Z", "behind": 0, "store_bytes": 412_000_000,
         "disk": {"free_bytes": 30_236_569_763_u64, "total_bytes": 68_719_476_736_u64}}]
 }))]
 pub(crate) struct ClusterDocument {
     /// Its id, in the notation of `etcdctl member add`.
     id: String,
-    /// Id of the member that answered.
-    answered_by: String,
+    /// Id of the member that responded.
+    served_by: String,
     /// Current Raft term.
     term: u64,
-    /// Level of the cluster: releases before 0.`level` cannot join. It rises by one when all
-    /// members have supported the next level for an hour.
-    level: u32,
+    /// Level of the cluster: releases before 0.`cluster_version` cannot join. It rises by one when
+    /// all members have supported the next level for an hour.
+    cluster_version: u32,
     /// Start of the current leadership.
     #[serde(skip_serializing_if = "Option::is_none")]
     leader_since: Option<Timestamp>,
@@ -59,20 +59,20 @@ pub(crate) struct MemberDocument {
     role: Role,
     /// Whether it has a vote now.
     votes: bool,
-    /// Whether it answers the leader; without a leader, whether it answers `answered_by`.
-    answers: bool,
+    /// Whether it answers the leader; without a leader, whether it answers `served_by`.
+    reachable: bool,
     /// The newest level that its release supports; 0 until it has started.
-    newest_level: u32,
+    max_cluster_version: u32,
     /// Its URLs for other members.
     peer_urls: Vec<String>,
     /// Its URLs for clients.
     client_urls: Vec<String>,
     /// Start of its silence. Absent if no leader has recorded it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    silent_since: Option<Timestamp>,
-    /// Round-trip time of a call to it. Absent for `answered_by`.
+    unreachable_since: Option<Timestamp>,
+    /// Round-trip time of a call to it. Absent for `served_by`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    round_trip: Option<Span>,
+    round_trip: Option<ApiDuration>,
     /// Start of its process. Absent, like all fields below, if it did not answer within a second.
     #[serde(skip_serializing_if = "Option::is_none")]
     started_at: Option<Timestamp>,
@@ -144,11 +144,11 @@ pub(crate) struct AlarmDocument {
 }))]
 pub(crate) struct TrafficDocument {
     /// Length of a step.
-    step: Span,
+    step: ApiDuration,
     /// End of the last step.
     #[serde(skip_serializing_if = "Option::is_none")]
     ends_at: Option<Timestamp>,
-    /// Ids of the members that answered. The numbers are sums over these members.
+    /// Ids of the members that responded. The numbers are sums over these members.
     members: Vec<String>,
     /// Requests that ended in each of 180 steps, the oldest step first; gRPC and REST.
     requests: Vec<u64>,
@@ -158,7 +158,7 @@ pub(crate) struct TrafficDocument {
     failed: Vec<u64>,
     /// 99th percentile of the latency, without the time that requests waited for other clients;
     /// null without requests.
-    p99: Vec<Option<Span>>,
+    p99: Vec<Option<ApiDuration>>,
 }
 
 /// Shows the members of the cluster with their roles and their health, and the alarms that are
@@ -192,7 +192,7 @@ pub(crate) async fn show(
     };
     let members = rest.handle.cluster().members().into_iter().map(|member| {
         let MemberHealth {
-            answers,
+            reachable,
             silent_since_ms,
             round_trip,
             behind,
@@ -207,13 +207,13 @@ pub(crate) async fn show(
                 false => Role::Spare,
             },
             votes: member.votes,
-            answers,
-            newest_level: member.info.newest_level.get(),
+            reachable,
+            max_cluster_version: member.info.max_cluster_version.get(),
             name: member.info.name,
             peer_urls: member.info.peer_urls,
             client_urls: member.info.client_urls,
-            silent_since: silent_since_ms.and_then(Timestamp::of_ms),
-            round_trip: round_trip.map(Span::exact),
+            unreachable_since: silent_since_ms.and_then(Timestamp::of_ms),
+            round_trip: round_trip.map(ApiDuration::exact),
             started_at: report
                 .as_ref()
                 .and_then(|report| Timestamp::of_ms(report.started_at_ms)),
@@ -246,9 +246,9 @@ pub(crate) async fn show(
     });
     let document = ClusterDocument {
         id: format!("{:x}", header.cluster_id.get()),
-        answered_by: format!("{:x}", header.member_id.get()),
+        served_by: format!("{:x}", header.member_id.get()),
         term: header.term.get(),
-        level: rest.handle.cluster().level().get(),
+        cluster_version: rest.handle.cluster().cluster_version().get(),
         leader_since: survey.leader_since_ms.and_then(Timestamp::of_ms),
         members: members.collect(),
         alarms: alarms.collect(),
@@ -292,7 +292,7 @@ pub(crate) async fn traffic(
         p99: traffic
             .steps
             .iter()
-            .map(|step| step.p99.map(Span::exact))
+            .map(|step| step.p99.map(ApiDuration::exact))
             .collect(),
     };
     Ok(reply(StatusCode::OK, rest.handle.revision(), [], &document))

@@ -1,35 +1,25 @@
-//! Routes with their callers. The path and the method of a handler come from its `#[utoipa::path]`.
-//!
-//! The rest of `#[utoipa::path]` is for the description of the API (`openapi/`). Only tests
-//! generate that, so only tests depend on `utoipa` and on the router of `utoipa_axum`. The crate
-//! `annotations` replaces both in the program.
+//! Routes with their callers. A handler's `#[utoipa::path]` gives its path, its method and its
+//! entry in the OpenAPI document.
 
 use std::collections::BTreeMap;
 
 use api::Callers;
 use axum::http::Method;
-use axum::routing::MethodFilter;
 use futures::future::BoxFuture;
 use recipes::ResourceKind;
 use serde_json::{Map, Value};
+use utoipa::openapi::RefOr;
+use utoipa::openapi::path::{self, PathItem};
+use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 
 use crate::request::resource::Resource;
 use crate::state::{ReadAt, Rest};
 
-#[cfg(not(test))]
-use plain::AddRoutes as _;
-#[cfg(not(test))]
-pub(crate) use plain::{Handlers, Router, handlers, operation};
-#[cfg(test)]
-pub(crate) use {described::operation, utoipa_axum::routes as handlers};
+/// A router that also collects the OpenAPI document.
+pub(crate) type Router = OpenApiRouter<Rest>;
 
-/// Router that also collects the description.
-#[cfg(test)]
-pub(crate) type Router = utoipa_axum::router::OpenApiRouter<Rest>;
-
-/// Result of [`handlers!`].
-#[cfg(test)]
-pub(crate) type Handlers = utoipa_axum::router::UtoipaMethodRouter<Rest>;
+/// The result of [`routes!`]: handlers, each with its callers.
+type Handlers = Vec<(UtoipaMethodRouter<Rest>, Callers)>;
 
 /// Reads the fields of a resource in the list of its kind. `None` if the list does not have the
 /// resource.
@@ -64,26 +54,11 @@ pub(crate) struct Operations(Vec<Operation>);
 
 /// A method of a route.
 #[derive(Debug)]
-pub(crate) struct Operation {
-    method: MethodFilter,
+struct Operation {
+    method: Method,
     path: String,
     takes_if_lock: bool,
     callers: Callers,
-}
-
-impl Operation {
-    /// The operation of a handler, from the result of [`operation!`].
-    pub(crate) fn new(
-        (method, path, takes_if_lock): (MethodFilter, String, bool),
-        callers: Callers,
-    ) -> Self {
-        Self {
-            method,
-            path,
-            takes_if_lock,
-            callers,
-        }
-    }
 }
 
 impl Operations {
@@ -99,39 +74,39 @@ impl Operations {
             .map(|operation| operation.takes_if_lock)
     }
 
-    fn find(&self, method: &Method, path: &str) -> Option<&Operation> {
-        let method = MethodFilter::try_from(method.clone()).ok()?;
+    /// The index of `method` at the route `path`, in the order of declaration.
+    pub(crate) fn position(&self, method: &Method, path: &str) -> Option<usize> {
         self.0
             .iter()
-            .find(|operation| operation.method == method && operation.path == path)
+            .position(|operation| operation.method == method && operation.path == path)
     }
-}
 
-#[cfg(test)]
-impl Operations {
-    /// Index of an operation in the order of the routes. Method and route are in the notation of
-    /// OpenAPI.
-    pub(crate) fn place(&self, method: &str, route: &str) -> Option<usize> {
-        let method = Method::from_bytes(method.to_ascii_uppercase().as_bytes()).ok()?;
-        let method = MethodFilter::try_from(method).ok()?;
-        self.0.iter().position(|operation| {
-            operation.method == method && operation.path.replace("{*", "{") == route
-        })
+    fn find(&self, method: &Method, path: &str) -> Option<&Operation> {
+        self.0.get(self.position(method, path)?)
     }
 }
 
 impl Routes {
     /// Adds the result of [`routes!`].
-    pub(crate) fn routes(mut self, (operations, handlers): (Vec<Operation>, Handlers)) -> Self {
-        self.operations.0.extend(operations);
-        Self {
-            router: self.router.routes(handlers),
-            ..self
+    pub(crate) fn routes(mut self, handlers: Handlers) -> Self {
+        for ((schemas, mut paths, handler), callers) in handlers {
+            for (path, item) in &mut paths.paths {
+                for (method, operation) in operations(item) {
+                    self.operations.0.push(Operation {
+                        method,
+                        path: path.clone(),
+                        takes_if_lock: has_parameter(operation, "If-Lock"),
+                        callers,
+                    });
+                }
+            }
+            self.router = self.router.routes((schemas, paths, handler));
         }
+        self
     }
 
     /// Adds the result of [`routes!`], and declares its work.
-    pub(crate) fn routes_of(self, work: Work, routes: (Vec<Operation>, Handlers)) -> Self {
+    pub(crate) fn routes_of(self, work: Work, routes: Handlers) -> Self {
         self.merge(Self::default().routes(routes).all_of(work))
     }
 
@@ -190,89 +165,29 @@ impl Routes {
 
 /// The operations of one path: the handler and the callers of each.
 macro_rules! routes {
-    ($($module:ident::$handler:ident => $callers:ident),+ $(,)?) => {
-        (
-            vec![$($crate::routes::Operation::new(
-                $crate::routes::operation!($module::$handler),
-                ::api::Callers::$callers,
-            )),+],
-            $crate::routes::handlers!($($module::$handler),+),
-        )
+    ($($($handler:ident)::+ => $callers:ident),+ $(,)?) => {
+        vec![$((::utoipa_axum::routes!($($handler)::+), ::api::Callers::$callers)),+]
     };
 }
 pub(crate) use routes;
 
-#[cfg(test)]
-pub(crate) mod described {
-    use axum::routing::MethodFilter;
-    use utoipa::openapi::RefOr;
-    use utoipa_axum::PathItemExt;
-
-    /// The method and the path that `P` describes, and whether its parameters include `If-Lock`.
-    pub(crate) fn operation_of<P: utoipa::Path>() -> (MethodFilter, String, bool) {
-        let methods = P::methods();
-        let [method] = &methods[..] else {
-            unreachable!("a handler serves one method")
-        };
-        let parameters = P::operation().parameters.unwrap_or_default();
-        let takes_if_lock = parameters
-            .iter()
-            .any(|parameter| matches!(parameter, RefOr::T(known) if known.name == "If-Lock"));
-        (method.to_method_filter(), P::path(), takes_if_lock)
-    }
-
-    /// The method and the path of a handler, and whether it takes `If-Lock`.
-    macro_rules! operation {
-        ($module:ident::$handler:ident) => {
-            utoipa_axum::paste! { $crate::routes::described::operation_of::<$module::[<__path_ $handler>]>() }
-        };
-    }
-    pub(crate) use operation;
+/// Whether an operation declares the parameter `name`.
+pub(crate) fn has_parameter(operation: &path::Operation, name: &str) -> bool {
+    let mut parameters = operation.parameters.iter().flatten();
+    parameters.any(|parameter| matches!(parameter, RefOr::T(parameter) if parameter.name == name))
 }
 
-#[cfg(not(test))]
-mod plain {
-    use axum::routing::MethodRouter;
-
-    use crate::state::{ReadAt, Rest};
-
-    /// Router without a description.
-    pub(crate) type Router = axum::Router<Rest>;
-
-    /// A path and its methods.
-    pub(crate) type Handlers = (&'static str, MethodRouter<Rest>);
-
-    /// Adds the result of [`handlers!`] to a router.
-    pub(crate) trait AddRoutes {
-        fn routes(self, handlers: Handlers) -> Self;
-    }
-
-    impl AddRoutes for Router {
-        fn routes(self, (path, methods): Handlers) -> Self {
-            self.route(path, methods)
-        }
-    }
-
-    /// The method and the path of a handler, and whether it takes `If-Lock`.
-    macro_rules! operation {
-        ($module:ident::$handler:ident) => {
-            (
-                $module::$handler::METHOD,
-                $module::$handler::PATH.to_owned(),
-                $module::$handler::TAKES_IF_LOCK,
-            )
-        };
-    }
-    pub(crate) use operation;
-
-    /// The common path of all handlers, and their methods.
-    macro_rules! handlers {
-        ($($module:ident::$handler:ident),+ $(,)?) => {{
-            let [path, ..] = [$($module::$handler::PATH),+];
-            let methods = axum::routing::MethodRouter::new();
-            $(let methods = methods.on($module::$handler::METHOD, $module::$handler);)+
-            (path, methods)
-        }};
-    }
-    pub(crate) use handlers;
+/// The operations of a path, with their methods.
+pub(crate) fn operations(
+    item: &mut PathItem,
+) -> impl Iterator<Item = (Method, &mut path::Operation)> {
+    [
+        (Method::GET, &mut item.get),
+        (Method::PUT, &mut item.put),
+        (Method::POST, &mut item.post),
+        (Method::DELETE, &mut item.delete),
+        (Method::PATCH, &mut item.patch),
+    ]
+    .into_iter()
+    .filter_map(|(method, operation)| Some((method, operation.as_mut()?)))
 }

@@ -1,18 +1,19 @@
 // Access: the current user, all users, and their permissions.
 import {
-  ask,
+  auth,
   bind,
+  callApi,
   code,
   confirm,
   live,
   now,
   page,
   signOut,
-  who,
 } from "../app.js";
 import {
   button,
   field,
+  formatMs,
   h,
   listing,
   matches,
@@ -20,17 +21,17 @@ import {
   panel,
   quiet,
   risky,
-  span,
   tag,
-} from "../parts.js";
+} from "../components.js";
 
 export const title = "Access";
 
+/** @type {Column<User>[]} */
 const columns = [
   named(
     "User",
     1,
-    ({ name }) => [name, " ", name === who.user && tag("you", "good")],
+    ({ name }) => [name, " ", name === auth.user && tag("you", "good")],
     (row) => row.roles.join(", "),
   ),
   {
@@ -43,21 +44,33 @@ const columns = [
     head: "Can",
     width: 2,
     from: 860,
-    cell: (row) => quiet(row.roles.map(may).join("; ")),
+    cell: (row) => quiet(row.roles.map(permissions).join("; ")),
   },
 ];
 
-// The JSON gateway of the etcd API encodes keys in base64.
+/**
+ * The JSON gateway of the etcd API encodes keys in base64.
+ * @param {string} key
+ */
 const text = (key) =>
   new TextDecoder().decode(
-    Uint8Array.from(atob(key ?? ""), (part) => part.charCodeAt()),
+    Uint8Array.from(atob(key ?? ""), (part) => part.charCodeAt(0)),
   );
+
+/** @type {Strings} */
 const kinds = { READ: "read", WRITE: "write", READWRITE: "read and write" };
+
+/**
+ * @param {string} what
+ * @param {object} body
+ */
 const read = (what, body = {}) =>
   live(`POST v3/auth/${what} ${JSON.stringify(body)}`, 15000);
 
-function may(role) {
+/** @param {string} role */
+function permissions(role) {
   if (role === "root") return "do everything";
+  /** @type {{ perm?: Strings[] }} */
   const { perm = [] } = read("role/get", { role }).value ?? {};
   return perm
     .map(
@@ -68,10 +81,11 @@ function may(role) {
 }
 
 export function show() {
-  const me = live("v1/me", 10000).value,
-    source = read("user/list"),
-    { users = [] } = source.value ?? {},
-    { roles = [] } = read("role/list").value ?? {};
+  const me = live("v1/me", 10000).value;
+  const source = read("user/list");
+  /** @type {{ users?: string[] }} */
+  const { users = [] } = source.value ?? {};
+  const { roles = [] } = read("role/list").value ?? {};
   const rows = users
     .map((name) => ({
       name,
@@ -91,13 +105,14 @@ export function show() {
         me?.authentication &&
         source.value &&
         button("Add a user…", () => add(roles)),
-      above: me && standing(me),
+      above: me && authStatus(me),
     }),
-    chosen && one(chosen, roles),
+    chosen && details(chosen, roles),
   ];
 }
 
-function standing({
+/** @param {Api["Me"]} me */
+function authStatus({
   authentication,
   user,
   subject,
@@ -119,7 +134,7 @@ function standing({
     );
   }
   const until = end
-    ? `for ${span(new Date(end) - now())}`
+    ? `for ${formatMs(Date.parse(end) - now())}`
     : "until this tab is closed";
   return h(
     "div.note",
@@ -129,22 +144,34 @@ function standing({
       h("b", user ?? subject),
       ` (${(roles ?? scopes).join(", ")}) ${until}.`,
     ),
-    who.token && button("Sign out", signOut),
+    auth.token && button("Sign out", signOut),
   );
 }
 
 // ---- One user
 
-function one({ name, roles: own }, roles) {
-  // The box changes after the server has confirmed it.
-  const turn = (event, role) => {
+/**
+ * @param {User} user
+ * @param {string[]} roles
+ */
+function details({ name, roles: own }, roles) {
+  /**
+   * The box changes after the server has confirmed it.
+   * @param {Event} event
+   * @param {string} role
+   */
+  const toggle = (event, role) => {
     event.preventDefault();
     (own.includes(role) ? revoke : grant)(name, role);
   };
+  /**
+   * @param {string} role
+   * @returns {Props}
+   */
   const box = (role) => ({
     type: "checkbox",
     checked: own.includes(role),
-    onclick: (event) => turn(event, role),
+    onclick: (event) => toggle(event, role),
   });
   return panel(
     h("h2", name),
@@ -158,7 +185,7 @@ function one({ name, roles: own }, roles) {
           h(
             "label",
             h("input", box(role)),
-            h("span", h("b", role), quiet(may(role))),
+            h("span", h("b", role), quiet(permissions(role))),
           ),
         ),
       ),
@@ -171,6 +198,10 @@ function one({ name, roles: own }, roles) {
   );
 }
 
+/**
+ * @param {string} name
+ * @param {string} role
+ */
 const revoke = (name, role) =>
   confirm({
     title: `Remove ${role} from ${name}?`,
@@ -180,16 +211,23 @@ const revoke = (name, role) =>
     request: () => ["POST", "v3/auth/user/revoke", { name, role }],
     done: `Removed ${role} from ${name}.`,
   });
+
+/**
+ * @param {string} user
+ * @param {string} role
+ */
 const grant = (user, role) =>
   confirm({
     title: `Give ${role} to ${user}?`,
-    text: may(role)
-      ? `${user} can then ${may(role)}.`
+    text: permissions(role)
+      ? `${user} can then ${permissions(role)}.`
       : "The role grants nothing yet.",
     action: "Give",
     request: () => ["POST", "v3/auth/user/grant", { user, role }],
     done: `Gave ${role} to ${user}.`,
   });
+
+/** @param {string} name */
 const remove = (name) =>
   confirm({
     title: `Delete ${name}?`,
@@ -200,8 +238,12 @@ const remove = (name) =>
     done: `Deleted ${name}.`,
   });
 
-// Shows no command with a password, because it would remain in the history of
-// the shell.
+/**
+ * Shows no command with a password, because it would remain in the history of
+ * the shell.
+ * @param {Form} form
+ * @param {boolean} [autofocus]
+ */
 const secret = (form, autofocus) =>
   field(
     "Password",
@@ -213,15 +255,19 @@ const secret = (form, autofocus) =>
       autofocus,
     }),
   );
+
+/** @param {string} name */
 const password = (name) =>
   confirm({
     title: `Change the password of ${name}`,
     more: (form) => secret(form, true),
     action: "Change",
     run: ({ password }) =>
-      ask("POST", "v3/auth/user/changepw", { body: { name, password } }),
+      callApi("POST", "v3/auth/user/changepw", { body: { name, password } }),
     done: "Changed the password.",
   });
+
+/** @param {string[]} roles */
 const add = (roles) =>
   confirm({
     title: "Add a user",
@@ -246,9 +292,11 @@ const add = (roles) =>
     ],
     action: "Add",
     run: async ({ name, password, role }) => {
-      await ask("POST", "v3/auth/user/add", { body: { name, password } });
+      await callApi("POST", "v3/auth/user/add", { body: { name, password } });
       if (role)
-        await ask("POST", "v3/auth/user/grant", { body: { user: name, role } });
+        await callApi("POST", "v3/auth/user/grant", {
+          body: { user: name, role },
+        });
     },
     done: "Added the user.",
   });

@@ -3,7 +3,8 @@ import { here, live, memo } from "../app.js";
 import {
   ago,
   count,
-  found,
+  emptyState,
+  filtered,
   h,
   meta,
   named,
@@ -11,10 +12,10 @@ import {
   quiet,
   search,
   tableOf,
-  teach,
-} from "../parts.js";
+} from "../components.js";
 import { path } from "./items.js";
 
+/** @type {Column<Api["ClientDocument"]>[]} */
 const columns = [
   named("Client", 1, (row) => row.name, outcome),
   {
@@ -40,6 +41,7 @@ const columns = [
   },
 ];
 
+/** @param {Api["ClientDocument"]} client */
 function outcome({ status, error, expected }) {
   if (status !== "applied")
     return h("span.bad", { title: error }, error ?? status);
@@ -48,13 +50,15 @@ function outcome({ status, error, expected }) {
     : quiet("applied");
 }
 
+/** @param {Tab} tab */
 export function clients({ app, env }) {
-  const source = live(path(app, env, "/clients?limit=1000")),
-    { counts = {} } = source.value ?? {};
+  /** @type {Source<Api["ClientList"]>} */
+  const source = live(path(app, env, "/clients?limit=1000"));
+  const { counts = {} } = source.value ?? {};
   const all = memo("clients", [source.items], () =>
     order(source.items, (row) => row.name),
   );
-  const rows = found("clients", all, (row) => [
+  const rows = filtered("clients", all, (row) => [
     row.name,
     row.status,
     row.error,
@@ -64,12 +68,12 @@ export function clients({ app, env }) {
   ]);
   const shares = Object.entries(counts)
     .reverse()
-    .flatMap(([version, said]) =>
-      Object.entries(said).map(([status, number]) =>
+    .flatMap(([version, byStatus]) =>
+      Object.entries(byStatus).map(([status, number]) =>
         share(version, status, number),
       ),
     );
-  const empty = teach(
+  const empty = emptyState(
     "reports of clients",
     "Clients that report on a release appear here, and rollouts advance by their reports:",
     "PUT",
@@ -84,9 +88,14 @@ export function clients({ app, env }) {
   );
 }
 
+/**
+ * @param {string} version
+ * @param {string} status
+ * @param {number} number
+ */
 function share(version, status, number) {
-  const isApplied = status === "applied",
-    q = isApplied ? version : `${status} ${version}`;
+  const isApplied = status === "applied";
+  const q = isApplied ? version : `${status} ${version}`;
   return h(
     "a",
     {

@@ -3,70 +3,72 @@
 import {
   api,
   bind,
-  change,
   check,
   confirm,
   enc,
+  errorText,
   here,
   href,
+  ifMatch,
   live,
-  match,
   memo,
+  mutate,
   once,
   page,
-  reason,
 } from "../app.js";
 import {
   ago,
   bar,
   button,
-  facts,
+  definitions,
+  emptyState,
   field,
-  found,
+  filtered,
   h,
   head,
+  listPlaceholder,
   listing,
-  many,
-  missing,
   named,
   panel,
+  plural,
   pretty,
   quiet,
   risky,
   search,
   tableOf,
   tag,
-  teach,
-} from "../parts.js";
-import { typing } from "../typing.js";
+} from "../components.js";
+import { textEditor } from "../editor.js";
 import { clients } from "./clients.js";
 import {
+  activeRollout,
   compare,
   difference,
   keyOf,
   path,
   states,
   text,
-  underway,
 } from "./items.js";
 import { publish } from "./publishing.js";
 import { releases } from "./releases.js";
-import { strip } from "./rollout.js";
-import { isFlag, sentence } from "./rules.js";
+import { rolloutBanner } from "./rollout.js";
+import { isFlagDefinition, sentence } from "./rules.js";
 
 export const title = "Configuration";
 
-const both = (set) => `${set.app}/${set.env}`;
+/** @param {ConfigSet} set */
+const setName = (set) => `${set.app}/${set.env}`;
 
 // ---- All sets
 
+/** @type {Column<ConfigSet>[]} */
 const sets = [
   {
     head: "Set",
     width: 1,
-    sort: both,
+    sort: setName,
     cell: (set) => h("span.name", h("span.folder", `${set.app}/`), set.env),
-    small: standing,
+    small: statusCell,
   },
   {
     head: "Live",
@@ -88,10 +90,11 @@ const sets = [
     cell: ({ live }) => ago(live?.released_at),
   },
   { head: "By", width: "7rem", from: 1000, cell: ({ live }) => live?.author },
-  { head: "State", width: 1, from: 640, cell: standing },
+  { head: "State", width: 1, from: 640, cell: statusCell },
 ];
 
-function standing({ rollout, draft_changes: changes }) {
+/** @param {ConfigSet} configSet */
+function statusCell({ rollout, draft_changes: changes }) {
   const { state, version, step, steps = [], applied } = rollout ?? {};
   if (state === "halted") return h("span.bad", `Release ${version} halted`);
   if (state === "paused" || state === "scheduled")
@@ -102,23 +105,23 @@ function standing({ rollout, draft_changes: changes }) {
       `Release ${version}, step ${step} of ${steps.length}`,
     ];
   return changes
-    ? `${many(changes, "change")} in the draft`
+    ? `${plural(changes, "change")} in the draft`
     : quiet("up to date");
 }
 
 export function show() {
-  const [app, env, tab = "values", chosen] = page.parts,
-    source = live(api("configs?limit=1000"));
-  if (env) return one(source, app, env, tab, chosen);
+  const [app, env, tab = "values", chosen] = page.parts;
+  const source = live(api("configs?limit=1000"));
+  if (env) return details(source, app, env, tab, chosen);
   return listing({
     title,
     source,
     columns: sets,
-    words: (set) => [both(set), set.live?.message],
+    words: (set) => [setName(set), set.live?.message],
     filter: "Application or environment",
-    key: both,
-    address: (set) => href(page.view, [set.app, set.env]),
-    empty: teach(
+    key: setName,
+    url: (set) => href(page.view, [set.app, set.env]),
+    empty: emptyState(
       "configuration",
       "Put a value into a draft. Clients get it once you publish:",
       "PATCH",
@@ -136,13 +139,26 @@ const tabs = {
   clients: "Clients",
   schema: "Schema",
 };
+
+/** @type {Record<string, (tab: Tab) => Child>} */
 const views = { values, releases, clients, schema, publish };
 
-function one(source, app, env, tab, chosen) {
-  const all = source.items,
-    set = all.find((set) => set.app === app && set.env === env),
-    rollout = underway(set),
-    to = (env, tab) => here({ q: "" }, [app, env, tab]);
+/**
+ * @param {ListSource<ConfigSet>} source
+ * @param {string} app
+ * @param {string} env
+ * @param {string} tab
+ * @param {string} chosen
+ */
+function details(source, app, env, tab, chosen) {
+  const all = source.items;
+  const set = all.find((set) => set.app === app && set.env === env);
+  const rollout = activeRollout(set);
+  /**
+   * @param {string} env
+   * @param {string} tab
+   */
+  const to = (env, tab) => here({ q: "" }, [app, env, tab]);
   const top = head(
     [
       h("a.folder", { href: href("configuration") }, "Configuration"),
@@ -163,11 +179,11 @@ function one(source, app, env, tab, chosen) {
         ),
     ),
   );
-  const key = `set ${app}/${env}`,
-    { rows, source: draft } = edits(app, env, set, rollout);
+  const key = `set ${app}/${env}`;
+  const { rows, source: draft } = edits(app, env, set, rollout);
   // Without the list, all values would look new.
   if (!source.value && !source.error)
-    return h("section.list", { key }, top, missing(source));
+    return h("section.list", { key }, top, listPlaceholder(source));
   const changes = rows.filter(({ change }) => change);
   const [list, detail] = [
     (views[tab] ?? values)({ app, env, set, rows, changes, draft, chosen }),
@@ -177,7 +193,7 @@ function one(source, app, env, tab, chosen) {
       "section.list",
       { key },
       top,
-      rollout && strip(app, env, rollout),
+      rollout && rolloutBanner(app, env, rollout),
       h(
         "nav.tabs",
         { "aria-label": "Parts" },
@@ -194,7 +210,7 @@ function one(source, app, env, tab, chosen) {
           h(
             "a.button.primary",
             { href: to(env, "publish") },
-            `Review ${many(changes.length, "change")}`,
+            `Review ${plural(changes.length, "change")}`,
           ),
       ),
       list,
@@ -203,28 +219,35 @@ function one(source, app, env, tab, chosen) {
   ];
 }
 
-const nothing = { value: { items: {} } };
+/** @type {Source} */
+const nothing = { path: "", items: {}, value: { items: {} } };
 
-// The live values beside the draft, and the values of other layers. `source` is
-// the draft, or a source without an answer.
+/**
+ * The live values beside the draft, and the values of other layers. `source` is
+ * the draft, or a source without a response.
+ * @param {string} app
+ * @param {string} env
+ * @param {ConfigSet} set
+ * @param {Rollout} rollout
+ * @returns {{ rows: DiffRow[], source: Source }}
+ */
 function edits(app, env, set, rollout) {
+  /** @param {number} version */
   const read = (version) =>
-      version
-        ? once(path(app, env, `/releases/${version}?view=full`))
-        : nothing,
-    whole = live(path(app, env, "?view=full"));
+    version ? once(path(app, env, `/releases/${version}?view=full`)) : nothing;
+  const whole = live(path(app, env, "?view=full"));
   const sources = [
     live(path(app, env, "/draft?view=full")),
     read(set?.live?.version),
     read(rollout.version),
     whole.error ? nothing : whole,
   ];
-  const values = sources.map(({ value }) => value),
-    source = sources[Math.max(0, values.indexOf(undefined))];
+  const values = sources.map(({ value }) => value);
+  const source = sources[Math.max(0, values.indexOf(undefined))];
   const rows = memo("edits", [...values, rollout.state], () => {
     if (!source.value) return [];
-    const [draft, now, next, { items }] = values,
-      note = `release ${rollout.version}, ${states[rollout.state]}`;
+    const [draft, now, next, { items }] = values;
+    const note = `release ${rollout.version}, ${states[rollout.state]}`;
     // The draft still has the changes of a rollout. They are published already.
     const rows = compare(now.items, draft.items, draft.changes).map((row) =>
       rollout && row.change && text(row.now) === text(next.items[row.name])
@@ -248,14 +271,21 @@ function edits(app, env, set, rollout) {
   return { rows, source };
 }
 
-// The releases that gave the live values, by key, as far as they are among the
-// newest.
+/**
+ * The releases that gave the live values, by key, as far as they are among the
+ * newest.
+ * @param {string} app
+ * @param {string} env
+ * @param {number} version
+ */
 function origins(app, env, version) {
+  /** @type {ListSource<Api["ListedRelease"]>} */
   const { items, value, error } = live(
-      path(app, env, "/releases?limit=10"),
-      10000,
-    ),
-    found = {};
+    path(app, env, "/releases?limit=10"),
+    10000,
+  );
+  /** @type {Record<string, Api["ListedRelease"]>} */
+  const found = {};
   let isWhole = value ?? error;
   for (
     let release;
@@ -271,10 +301,13 @@ function origins(app, env, version) {
 
 // ---- Values
 
+/** @param {Item} item */
 const shown = (item) =>
-  isFlag(item)
+  isFlagDefinition(item)
     ? [tag("flag"), sentence(item.value)]
     : h("code", item ? text(item) : "none");
+
+/** @param {DiffRow} row */
 const brief = (row) =>
   row.change
     ? difference(row)
@@ -286,21 +319,26 @@ const brief = (row) =>
           shown(row.now),
         )
       : shown(row.now);
+
+/** @type {Column<DiffRow>[]} */
 const columns = [
   named("Key", 1, (row) => h("code", row.name), brief),
   { head: "Value", width: 1.7, from: 640, cell: brief },
 ];
 
+/** @type {Omit<Column<DiffRow>, "cell">} */
 const when = {
   head: "Changed",
   width: "14rem",
   from: 900,
-  most: true,
-  sort: ({ now }) => now?.written_at && -new Date(now.written_at),
+  descending: true,
+  sort: ({ now }) => now?.written_at && -Date.parse(now.written_at),
 };
 
+/** @param {Tab} tab */
 function values({ app, env, set, rows, draft, chosen }) {
   const releases = origins(app, env, set?.live?.version);
+  /** @param {DiffRow} diffRow */
   const changed = ({ name, now, from, change }) => {
     if (from || !releases) return from && tag(`from ${from}`);
     const {
@@ -315,7 +353,8 @@ function values({ app, env, set, rows, draft, chosen }) {
       .filter(Boolean)
       .flatMap((part, at) => (at ? [", ", part] : part));
   };
-  const address = (row) => here({}, [app, env, "values", row.name]);
+  /** @param {DiffRow} row */
+  const url = (row) => here({}, [app, env, "values", row.name]);
   return [
     h(
       "div",
@@ -326,9 +365,9 @@ function values({ app, env, set, rows, draft, chosen }) {
       ),
       tableOf(draft, "No values yet.", {
         id: `Values of ${app}/${env}`,
-        rows: found("values", rows, (row) => [row.name, text(row.now)]),
+        rows: filtered("values", rows, (row) => [row.name, text(row.now)]),
         selected: chosen,
-        address,
+        url,
         columns: [...columns, { ...when, cell: (row) => quiet(changed(row)) }],
       }),
     ),
@@ -343,6 +382,7 @@ function values({ app, env, set, rows, draft, chosen }) {
   ];
 }
 
+/** @param {string} text */
 function parsed(text) {
   try {
     return { value: JSON.parse(text) };
@@ -350,6 +390,8 @@ function parsed(text) {
     return { error };
   }
 }
+
+/** @param {Item} item */
 const editable = (item) =>
   !item || item.secret
     ? ""
@@ -357,28 +399,42 @@ const editable = (item) =>
       ? pretty(item.value)
       : item.value;
 
+/**
+ * @param {string} app
+ * @param {string} env
+ * @param {DiffRow} row
+ * @param {string} key
+ * @param {(row: DiffRow) => Child} changed
+ */
 function editor(app, env, row, key, changed) {
-  const address = path(app, env, `/draft/${enc(key)}`),
-    title = h("h2", h("code", key));
+  const url = path(app, env, `/draft/${enc(key)}`);
+  const title = h("h2", h("code", key));
   if (!row) return panel(title, quiet("This value does not exist."));
-  const { was, now, from, change: isChanged, note } = row,
-    item = now ?? was,
-    revision = now?.mod_revision,
-    isBinary = now?.encoding === "base64";
+  const { was, now, from, change: isChanged, note } = row;
+  const item = now ?? was;
+  const revision = now?.mod_revision;
+  const isBinary = now?.encoding === "base64";
   const stage = isChanged
     ? "Changed in the draft, not published yet."
     : note
       ? `Not live yet: ${note}.`
       : "Live.";
-  const mine = typing(address, editable(now), revision),
-    { error } =
-      item.encoding === "json" && mine.isEdited ? parsed(mine.text) : {};
-  const seen = revision ? match(revision) : { "if-none-match": "*" },
-    headers = { "content-type": item.content_type ?? "text/plain", ...seen };
+  const edit = textEditor(url, editable(now), revision);
+  const { error } =
+    item.encoding === "json" && edit.isEdited ? parsed(edit.text) : {};
+  const seen = revision ? ifMatch(revision) : { "if-none-match": "*" };
+  const headers = {
+    "content-type": item.content_type ?? "text/plain",
+    ...seen,
+  };
+  /**
+   * @param {string} text
+   * @param {string} done
+   */
   const put = (text, done) => () =>
-    change("PUT", address, text, { headers, done }).then(mine.save);
+    mutate("PUT", url, text, { headers, done }).then(edit.save);
   const remove = () =>
-    change("DELETE", address, undefined, {
+    mutate("DELETE", url, undefined, {
       headers: seen,
       done: `Deleted ${key} from the draft.`,
     });
@@ -395,28 +451,28 @@ function editor(app, env, row, key, changed) {
         ? `Inherited from ${app}/${from}. Saving a value here overrides it.`
         : stage,
     ),
-    mine.area(`Value of ${key}`, { readonly: isBinary }),
+    edit.area(`Value of ${key}`, { readonly: isBinary }),
     now?.secret &&
       quiet("A secret: its value is not shown. Saving replaces it."),
     isBinary &&
       quiet("Binary data, in base64. It can be replaced over the API."),
     error && h("p.bad", { role: "status" }, `Not valid JSON: ${error.message}`),
-    mine.conflict(now && text(now), now?.author),
+    edit.conflict(now && text(now), now?.author),
     h(
       "div.actions",
       button(
-        mine.isStale ? "Overwrite" : "Save to draft",
-        put(mine.text, `Saved ${key} to the draft.`),
-        { class: "primary", disabled: !mine.isEdited || error },
+        edit.isStale ? "Overwrite" : "Save to draft",
+        put(edit.text, `Saved ${key} to the draft.`),
+        { class: "primary", disabled: !edit.isEdited || error },
       ),
-      mine.discard,
+      edit.discard,
       isChanged &&
         was &&
         !was.secret &&
         button("Revert", put(editable(was), `Reverted ${key}.`)),
       now && !from && button("Delete", remove, risky),
     ),
-    facts({
+    definitions({
       Changed: !from && changed(row),
       Type: item.content_type,
       Revision: revision,
@@ -424,10 +480,17 @@ function editor(app, env, row, key, changed) {
   );
 }
 
-// A valid JSON text counts as JSON.
+/**
+ * A valid JSON text counts as JSON.
+ * @param {string} text
+ */
 const typeOf = (text) =>
   parsed(text).error ? "text/plain" : "application/json";
 
+/**
+ * @param {string} app
+ * @param {string} env
+ */
 const add = (app, env) =>
   confirm({
     title: `Add a value to ${app}/${env}`,
@@ -458,18 +521,19 @@ const add = (app, env) =>
 
 // ---- The schema
 
+/** @param {Tab} tab */
 function schema({ app, env }) {
-  const address = path(app, env, "/schema"),
-    { value, error } = live(address);
+  const url = path(app, env, "/schema");
+  const { value, error } = live(url);
   if (!value && error?.status !== 404)
-    return h("p.schema", error ? reason(error, "see this") : "Loading…");
-  const mine = typing(
-      address,
-      value ? pretty(value) : '{\n  "properties": {}\n}',
-    ),
-    headers = { "content-type": "application/schema+json" };
+    return h("p.schema", error ? errorText(error, "see this") : "Loading…");
+  const edit = textEditor(
+    url,
+    value ? pretty(value) : '{\n  "properties": {}\n}',
+  );
+  const headers = { "content-type": "application/schema+json" };
   const save = () =>
-    change("PUT", address, mine.text, {
+    mutate("PUT", url, edit.text, {
       headers,
       done: "Saved the schema to the draft.",
     });
@@ -478,14 +542,14 @@ function schema({ app, env }) {
     quiet(
       "Every release is validated against this JSON Schema (2020-12), with one property per key.",
     ),
-    mine.area("Schema", { rows: 22 }),
+    edit.area("Schema", { rows: 22 }),
     h(
       "div.actions",
       button("Save to draft", save, {
         class: "primary",
-        disabled: !mine.isEdited,
+        disabled: !edit.isEdited,
       }),
-      mine.discard,
+      edit.discard,
     ),
   );
 }

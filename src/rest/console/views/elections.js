@@ -1,25 +1,26 @@
 // Elections: the leader, its published value, and its successors.
-import { api, confirm, enc, list, live, match, page } from "../app.js";
+import { api, confirm, enc, ifMatch, list, live, page } from "../app.js";
 import {
-  absent,
   button,
   count,
-  facts,
+  definitions,
+  emptyState,
   h,
   listing,
   name,
   named,
   panel,
-  participant,
-  person,
+  panelPlaceholder,
   risky,
+  sessionLink,
+  sessionName,
   since,
-  teach,
   timeLeft,
-} from "../parts.js";
+} from "../components.js";
 
 export const title = "Elections";
 
+/** @type {Column<Api["Election"]>[]} */
 const columns = [
   named(
     "Election",
@@ -44,7 +45,7 @@ const columns = [
     head: "Leading for",
     width: "6.5rem",
     from: 480,
-    most: true,
+    descending: true,
     sort: (row) => row.leader?.since,
     cell: (row) => since(row.leader?.since),
   },
@@ -70,8 +71,9 @@ const columns = [
   },
 ];
 
+/** @param {Api["Election"]} election */
 function leader({ leader }) {
-  return leader ? person(leader) : h("span.bad", "no leader");
+  return leader ? sessionName(leader) : h("span.bad", "no leader");
 }
 
 export function show() {
@@ -84,7 +86,7 @@ export function show() {
       columns,
       words: (row) => [row.name, row.leader?.name, row.leader?.value],
       filter: "Name, leader or value",
-      empty: teach(
+      empty: emptyState(
         "elections",
         "Lead one for a minute, and tell others your address:",
         "POST",
@@ -92,25 +94,27 @@ export function show() {
         me,
       ),
     }),
-    page.parts.length > 0 && one(page.parts[0]),
+    page.parts.length > 0 && details(page.parts[0]),
   ];
 }
 
-function one(election) {
-  const path = api(`elections/${enc(election)}`),
-    source = live(path, 1500),
-    title = h("h2", name(election));
-  if (!source.value) return absent(title, source);
+/** @param {string} election */
+function details(election) {
+  const path = api(`elections/${enc(election)}`);
+  /** @type {Source<Api["ElectionState"]>} */
+  const source = live(path, 1500);
+  const title = h("h2", name(election));
+  if (!source.value) return panelPlaceholder(title, source);
   const {
     leader,
     candidates: [next, ...others],
     etcd_prefix: prefix,
   } = source.value;
   if (!leader) return panel(title, h("p.bad", "No leader."));
-  const of = leader.name ?? leader.session;
+  const leaderName = leader.name ?? leader.session;
   const remove = () =>
     confirm({
-      title: `Remove ${of} as leader of ${election}?`,
+      title: `Remove ${leaderName} as leader of ${election}?`,
       text: next
         ? `${next.name ?? next.session} takes over, with a higher token.`
         : "There is no other candidate, so nobody leads until one appears.",
@@ -120,31 +124,31 @@ function one(election) {
         "DELETE",
         `${path}/candidates/${leader.session}`,
         undefined,
-        match(leader.token),
+        ifMatch(leader.token),
       ],
-      done: `${of} no longer leads ${election}.`,
+      done: `${leaderName} no longer leads ${election}.`,
     });
   return panel(
     title,
     h(
       "p",
-      h("b", of),
+      h("b", leaderName),
       leader.since ? since(leader.since, " has led for ") : " leads",
     ),
     h("div.actions", button("Remove leader…", remove, risky)),
-    facts({
+    definitions({
       Value: h("code", leader.value),
       "Lease left": timeLeft(leader.session),
       "Fencing token": h("code", leader.token),
-      Session: participant({ session: leader.session }),
+      Session: sessionLink({ session: leader.session }),
       "With etcdctl": h("code", `etcdctl elect ${prefix}`),
     }),
-    h("h3", next ? "Next in line" : "No other candidates"),
+    h("h3", next ? "Next candidates" : "No other candidates"),
     next &&
       h(
-        "ol.line",
+        "ol.entries",
         [next, ...others].map((row) =>
-          h("li", { key: row.session }, participant(row), h("code", row.value)),
+          h("li", { key: row.session }, sessionLink(row), h("code", row.value)),
         ),
       ),
   );

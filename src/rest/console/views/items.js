@@ -1,11 +1,17 @@
 // Items of configurations: their keys and values, and the differences between
 // two sets of items.
 import { api, enc } from "../app.js";
-import { h } from "../parts.js";
+import { h } from "../components.js";
 
+/**
+ * @param {string} app
+ * @param {string} env
+ * @param {string} rest
+ */
 export const path = (app, env, rest = "") =>
   api(`configs/${enc(app)}/${enc(env)}${rest}`);
 
+/** @type {Strings} */
 export const states = {
   running: "rolling out",
   ready: "ready for all clients",
@@ -13,21 +19,38 @@ export const states = {
   halted: "halted",
   scheduled: "scheduled",
 };
-export const underway = ({ rollout } = {}) =>
+
+/**
+ * @param {Partial<ConfigSet>} configSet
+ * @returns {Rollout}
+ */
+export const activeRollout = ({ rollout } = {}) =>
   rollout?.state in states && rollout;
 
 const json = JSON.stringify;
+
+/** @param {Json} value */
 const flat = (value) => (typeof value === "string" ? value : json(value));
+
+/** @param {Item} item */
 export const text = (item) =>
   !item ? "" : item.secret ? "••••••••" : flat(item.value);
 
-// The item to which a JSON Pointer of the server belongs.
+/**
+ * The item to which a JSON Pointer of the server belongs.
+ * @param {string} pointer
+ */
 export const keyOf = (pointer) =>
   pointer.split("/")[1]?.replaceAll("~1", "/").replaceAll("~0", "~");
 
-// Rows for the differences between `was` and `now`, with the kind of each
-// change. `patch` is the server's own comparison, if there is one: only the
-// server can compare secrets.
+/**
+ * Rows for the differences between `was` and `now`. `patch` is the server's own
+ * comparison, if there is one: only the server can compare secrets.
+ * @param {Items} was
+ * @param {Items} now
+ * @param {Patch} [patch]
+ * @returns {DiffRow[]}
+ */
 export function compare(was, now, patch) {
   const changed = patch && new Set(patch.map(({ path }) => keyOf(path)));
   return [...new Set([...Object.keys(was), ...Object.keys(now)])]
@@ -42,21 +65,30 @@ export function compare(was, now, patch) {
         name,
         was: before,
         now: after,
-        change: isChanged && (!before ? "new" : !after ? "gone" : "other"),
+        change: isChanged,
       };
     });
 }
 
+/** @param {Json} value */
 const isObject = (value) =>
   value && typeof value === "object" && !Array.isArray(value);
+
+/**
+ * @param {string} before
+ * @param {string} after
+ */
 const pair = (before, after) => [
   before === undefined ? "none" : h("del", before),
   " → ",
   after === undefined ? "none" : h("ins", after),
 ];
 
-// The old and the new value of a row. For objects, only the members that
-// differ.
+/**
+ * The old and the new value of a row. For objects, only the members that
+ * differ.
+ * @param {DiffRow} diffRow
+ */
 export function difference({ was, now, change }) {
   if (!change) return h("code", text(now));
   const [old, fresh] = [was?.value, now?.value];
@@ -73,11 +105,16 @@ export function difference({ was, now, change }) {
   }
   // The number 50 and the text "50" look the same.
   const isSame = was && now && !now.secret && text(was) === text(now);
+  /** @param {Item} item */
   const shown = (item) =>
     item && `${text(item)}${isSame ? ` ${item.content_type}` : ""}`;
   return h("span.difference", pair(shown(was), shown(now)));
 }
 
+/**
+ * @param {DiffRow[]} rows
+ * @param {(row: DiffRow) => Child} [more]
+ */
 export const changes = (rows, more) =>
   h(
     "ul.changes",

@@ -2,48 +2,51 @@
 // read-only.
 import {
   bind,
-  change,
   confirm,
   enc,
   example,
   here,
+  ifMatch,
   live,
-  match,
+  mutate,
   once,
   page,
-  say,
+  showToast,
 } from "../app.js";
 import {
-  absent,
   button,
   bytes,
-  facts,
+  definitions,
+  emptyState,
   field,
+  formatDuration,
   h,
-  lasting,
   link,
   listing,
-  many,
   matches,
   named,
   panel,
-  participant,
+  panelPlaceholder,
+  plural,
   quiet,
   risky,
-  teach,
-} from "../parts.js";
-import { typing } from "../typing.js";
+  sessionLink,
+} from "../components.js";
+import { textEditor } from "../editor.js";
 
 export const title = "Keys";
 
 const VERSIONS = 8;
 
+/** @param {KeyRow} keyRow */
 const preview = ({ prefix, keys, encoding, value }) =>
   prefix
-    ? many(keys, "key")
+    ? plural(keys, "key")
     : encoding === "base64"
       ? `${bytes(value.length * 0.75)} of binary data`
       : value;
+
+/** @type {Column<KeyRow>[]} */
 const columns = [
   named(
     "Key",
@@ -68,24 +71,28 @@ const columns = [
 ];
 
 export function show() {
-  const [prefix = `/${page.ns}/`, selected] = page.parts,
-    inside = (key) => key.slice(prefix.length);
-  const source = live(`v1/kv?prefix=${enc(prefix)}&delimiter=/&limit=1000`),
-    folders = source.value?.folders ?? [];
+  const [prefix = `/${page.ns}/`, selected] = page.parts;
+  /** @param {string} key */
+  const inside = (key) => key.slice(prefix.length);
+  /** @type {Source<{ items: KeyRow[], folders?: KeyRow[] }>} */
+  const source = live(`v1/kv?prefix=${enc(prefix)}&delimiter=/&limit=1000`);
+  const folders = source.value?.folders ?? [];
+  /** @type {KeyRow[]} */
   const rows = [
     ...folders.map((folder) => ({ ...folder, name: inside(folder.prefix) })),
     ...source.items.map((item) => ({ ...item, name: inside(item.key) })),
   ]
     .filter((row) => matches(row.name, row.value))
-    .sort((a, b) => !!a.managed - !!b.managed);
-  const steps = prefix.split("/").slice(0, -1),
-    folder = (at) =>
-      here({ q: "" }, [
-        steps
-          .slice(0, at + 1)
-          .concat("")
-          .join("/"),
-      ]);
+    .sort((a, b) => Number(!!a.managed) - Number(!!b.managed));
+  const steps = prefix.split("/").slice(0, -1);
+  /** @param {number} at */
+  const folder = (at) =>
+    here({ q: "" }, [
+      steps
+        .slice(0, at + 1)
+        .concat("")
+        .join("/"),
+    ]);
   return [
     listing({
       title,
@@ -95,7 +102,7 @@ export function show() {
       filter: "Filter this folder",
       key: (row) => row.prefix ?? row.key,
       selected,
-      address: (row) =>
+      url: (row) =>
         row.prefix
           ? here({ q: "" }, [row.prefix])
           : here({}, [prefix, row.key]),
@@ -106,7 +113,7 @@ export function show() {
         link(here({ q: "" }, [""]), "All keys"),
         steps.map((step, at) => link(folder(at), `${step}/`)),
       ),
-      empty: teach(
+      empty: emptyState(
         "keys",
         "Write one:",
         "PUT",
@@ -114,19 +121,25 @@ export function show() {
         "hello",
       ),
     }),
-    selected !== undefined && one(selected, prefix),
+    selected !== undefined && details(selected, prefix),
   ];
 }
 
+/** @param {KeyRow} keyRow */
 const decoded = ({ encoding, value }) =>
   encoding === "base64"
-    ? Uint8Array.from(atob(value), (part) => part.charCodeAt())
+    ? Uint8Array.from(atob(value), (part) => part.charCodeAt(0))
     : value;
 
-function one(key, prefix) {
-  const path = `v1/kv/${enc(key)}`,
-    source = live(path, 2000),
-    { value: now, error } = source;
+/**
+ * @param {string} key
+ * @param {string} prefix
+ */
+function details(key, prefix) {
+  const path = `v1/kv/${enc(key)}`;
+  /** @type {Source<KeyRow>} */
+  const source = live(path, 2000);
+  const { value: now, error } = source;
   const title = h(
     "h2",
     h(
@@ -136,28 +149,28 @@ function one(key, prefix) {
     ),
   );
   if (!now || error?.status === 404)
-    return absent(title, source, "This key no longer exists.");
-  const mine = typing(path, now.value, now.mod_revision),
-    { managed } = now,
-    isBinary = now.encoding === "base64";
+    return panelPlaceholder(title, source, "This key no longer exists.");
+  const edit = textEditor(path, now.value, now.mod_revision);
+  const { managed } = now;
+  const isBinary = now.encoding === "base64";
   // Writes only if the key still has the shown revision, so that no change of
   // another client is lost.
-  const headers = match(now.mod_revision),
-    whole = now.session ? `${path}?session=${now.session}` : path;
+  const headers = ifMatch(now.mod_revision);
+  const whole = now.session ? `${path}?session=${now.session}` : path;
   const save = () =>
-    change("PUT", whole, mine.text, { headers, done: `Saved ${key}.` }).then(
-      mine.save,
+    mutate("PUT", whole, edit.text, { headers, done: `Saved ${key}.` }).then(
+      edit.save,
     );
   const undo = () =>
-    change("PUT", path, decoded(now), {
+    mutate("PUT", path, decoded(now), {
       headers: { "if-none-match": "*" },
       done: `Restored ${key}.`,
     });
   const remove = async () => {
-    if (await change("DELETE", path, undefined, { headers }))
-      say(`Deleted ${key}.`, { undo });
+    if (await mutate("DELETE", path, undefined, { headers }))
+      showToast(`Deleted ${key}.`, { undo });
   };
-  const ask = () =>
+  const confirmDelete = () =>
     confirm({
       title: `Delete ${key}?`,
       text: "It belongs to a client's session or expires by itself, so this cannot be undone.",
@@ -172,23 +185,23 @@ function one(key, prefix) {
       quiet(
         "This key belongs to a lock, an election or another recipe. Editing it by hand could give one lock to two holders.",
       ),
-    mine.area("Value", { readonly: managed || isBinary }),
-    mine.conflict(preview(now)),
+    edit.area("Value", { readonly: managed || isBinary }),
+    edit.conflict(preview(now)),
     !managed &&
       h(
         "div.actions",
-        button(mine.isStale ? "Overwrite" : "Save", save, {
+        button(edit.isStale ? "Overwrite" : "Save", save, {
           class: "primary",
-          disabled: !mine.isEdited,
+          disabled: !edit.isEdited,
         }),
-        mine.discard,
-        button("Delete", now.session ? ask : remove, risky),
+        edit.discard,
+        button("Delete", now.session ? confirmDelete : remove, risky),
       ),
-    facts({
+    definitions({
       Revision: `${now.mod_revision}, created at ${now.create_revision}`,
       Version: now.version,
-      "Expires in": now.expires_in && lasting(now.expires_in),
-      "Ends with": now.session && participant(now),
+      "Expires in": now.expires_in && formatDuration(now.expires_in),
+      "Ends with": now.session && sessionLink(now),
     }),
     now.version > 1 && [
       h("h3", "Earlier values"),
@@ -205,7 +218,7 @@ function one(key, prefix) {
                   h("code", preview(old)),
                   !managed &&
                     old.encoding !== "base64" &&
-                    button("Use this", () => mine.keep(old.value), {
+                    button("Use this", () => edit.keep(old.value), {
                       class: "plain",
                     }),
                 ],
@@ -217,7 +230,12 @@ function one(key, prefix) {
   );
 }
 
-// Earlier values, one read per version, back to the compacted revision.
+/**
+ * Earlier values, one read per version, back to the compacted revision.
+ * @param {string} path
+ * @param {KeyRow} now
+ * @returns {(KeyRow & { text?: string })[]}
+ */
 function earlier(path, now) {
   const found = [];
   for (let last = now; found.length < VERSIONS && last.version > 1;) {
@@ -237,6 +255,7 @@ function earlier(path, now) {
   return found;
 }
 
+/** @param {string} prefix */
 const add = (prefix) =>
   confirm({
     title: "Add a key",

@@ -1,43 +1,44 @@
 // Locks: holder, duration, remaining lease, and waiting clients.
 import {
   api,
+  auth,
   bind,
   confirm,
   enc,
   here,
+  ifMatch,
   list,
   live,
-  match,
   page,
-  who,
 } from "../app.js";
 import { LONG_QUEUE } from "../attention.js";
 import {
-  absent,
   button,
   clock,
   count,
-  facts,
+  definitions,
+  emptyState,
   field,
-  found,
+  filtered,
   h,
   listing,
   meta,
   name,
   named,
   panel,
-  participant,
-  person,
+  panelPlaceholder,
   quiet,
   risky,
+  sessionLink,
+  sessionName,
   since,
   tag,
-  teach,
   timeLeft,
-} from "../parts.js";
+} from "../components.js";
 
 export const title = "Locks";
 
+/** @type {Column<Api["Lock"]>[]} */
 const columns = [
   named(
     "Lock",
@@ -62,7 +63,7 @@ const columns = [
     head: "Held for",
     width: "6.5rem",
     from: 480,
-    most: true,
+    descending: true,
     sort: (lock) => lock.holder?.since,
     cell: (lock) => since(lock.holder?.since),
   },
@@ -76,7 +77,7 @@ const columns = [
     head: "Waiting",
     width: "5rem",
     end: true,
-    most: true,
+    descending: true,
     sort: (lock) => -lock.waiting,
     cell: ({ waiting }) =>
       waiting
@@ -85,17 +86,18 @@ const columns = [
   },
 ];
 
+/** @param {Api["Lock"]} lock */
 function holder({ holder }) {
   return holder
     ? [
-        person(holder),
+        sessionName(holder),
         holder.session_ended && [" ", tag("ended, in lock delay", "warn")],
       ]
     : quiet("nobody");
 }
 
-export const first = () =>
-  teach(
+export const noLocks = () =>
+  emptyState(
     "locks",
     "Take one for a minute, and it appears here:",
     "POST",
@@ -104,9 +106,10 @@ export const first = () =>
   );
 
 export function show() {
-  const source = list("locks"),
-    { queued } = page.params;
-  const rows = found(
+  /** @type {ListSource<Api["Lock"]>} */
+  const source = list("locks");
+  const { queued } = page.params;
+  const rows = filtered(
     title,
     source.items,
     (lock) =>
@@ -135,50 +138,52 @@ export function show() {
         },
         "Clients waiting",
       ),
-      empty: queued ? "No client waits for a lock." : first(),
+      empty: queued ? "No client waits for a lock." : noLocks(),
     }),
-    page.parts.length > 0 && one(page.parts[0]),
+    page.parts.length > 0 && details(page.parts[0]),
   ];
 }
 
-function one(lock) {
-  const path = api(`locks/${enc(lock)}`),
-    source = live(path, 1500),
-    title = h("h2", name(lock));
-  if (!source.value) return absent(title, source);
-  const { holder, queue, waiting, etcd_prefix: prefix } = source.value,
-    changes = remember(path, holder);
+/** @param {string} lock */
+function details(lock) {
+  const path = api(`locks/${enc(lock)}`);
+  /** @type {Source<Api["LockState"]>} */
+  const source = live(path, 1500);
+  const title = h("h2", name(lock));
+  if (!source.value) return panelPlaceholder(title, source);
+  const { holder, queue, waiting, etcd_prefix: prefix } = source.value;
+  const changes = remember(path, holder);
   if (!holder)
     return panel(title, h("p", "This lock is free."), history(changes));
-  const claim = `${path}/claims/${holder.session}`,
-    of = holder.name ?? holder.session;
+  const claim = `${path}/claims/${holder.session}`;
+  const holderName = holder.name ?? holder.session;
   return panel(
     title,
-    h("p", "Held by ", h("b", of), since(holder.since, " for ")),
+    h("p", "Held by ", h("b", holderName), since(holder.since, " for ")),
     h(
       "div.actions",
-      button("Ask to release…", () => askToRelease(lock, of, claim)),
+      button("Ask to release…", () => askToRelease(lock, holderName, claim)),
       button(
         "Break…",
-        () => breakLock(lock, of, queue[0], holder.token, claim),
+        () => breakLock(lock, holderName, queue[0], holder.token, claim),
         risky,
       ),
     ),
-    facts({
+    definitions({
       "Lease left": timeLeft(holder.session),
       Purpose: meta(holder.meta),
       "Fencing token": h("code", holder.token),
-      Session: participant({ session: holder.session }),
+      Session: sessionLink({ session: holder.session }),
       "With etcdctl": h("code", `etcdctl lock ${prefix}`),
     }),
     h("h3", waiting ? `${count(waiting)} waiting` : "Nobody is waiting"),
     h(
-      "ol.line",
+      "ol.entries",
       queue.map((claim, at) =>
         h(
           "li",
           { key: claim.session },
-          participant(claim),
+          sessionLink(claim),
           quiet(at ? since(claim.since) : "next"),
         ),
       ),
@@ -190,7 +195,14 @@ function one(lock) {
 // Changes of the holder since the details were opened. The store has no history
 // of them.
 const CHANGES_MAX = 50;
+
+/** @type {{ path: string, changes: HolderChange[] }} */
 const log = { path: "", changes: [] };
+
+/**
+ * @param {string} path
+ * @param {Api["Holder"]} holder
+ */
 function remember(path, holder) {
   if (log.path !== path) Object.assign(log, { path, changes: [] });
   const { token, name = holder?.session } = holder ?? {};
@@ -202,11 +214,12 @@ function remember(path, holder) {
   return log.changes;
 }
 
+/** @param {HolderChange[]} changes */
 const history = (changes) =>
   changes.length > 1 && [
     h("h3", "Since you opened this"),
     h(
-      "ol.line.bare",
+      "ol.entries.bare",
       changes
         .slice(0, -1)
         .map(({ at, name, token }) =>
@@ -221,12 +234,17 @@ const history = (changes) =>
   ];
 
 const by = () =>
-  who.user ? `by ${who.user} in the console` : "in the console";
+  auth.user ? `by ${auth.user} in the console` : "in the console";
 
-const askToRelease = (lock, of, claim) =>
+/**
+ * @param {string} lock
+ * @param {string} holderName
+ * @param {string} claim
+ */
+const askToRelease = (lock, holderName, claim) =>
   confirm({
-    title: `Ask ${of} to release ${lock}?`,
-    text: `${of} gets the request on its session's stream and decides for itself. Nothing is taken away.`,
+    title: `Ask ${holderName} to release ${lock}?`,
+    text: `${holderName} gets the request on its session's stream and decides for itself. Nothing is taken away.`,
     more: (form) =>
       field(
         "Reason, for its log",
@@ -239,15 +257,22 @@ const askToRelease = (lock, of, claim) =>
       `${claim}/revocation-requests`,
       { reason: form.reason || `asked ${by()}` },
     ],
-    done: `Asked ${of} to release ${lock}.`,
+    done: `Asked ${holderName} to release ${lock}.`,
   });
 
-const breakLock = (lock, of, next, token, claim) =>
+/**
+ * @param {string} lock
+ * @param {string} holderName
+ * @param {Api["Waiter"]} next
+ * @param {number} token
+ * @param {string} claim
+ */
+const breakLock = (lock, holderName, next, token, claim) =>
   confirm({
     title: `Break ${lock}?`,
     text: [
-      `${of} loses the lock at once, and ${next ? `${next.name ?? next.session} gets it` : "it is free"}.`,
-      `${of} may keep working without noticing. Only systems that check the fencing token refuse its writes: the next token is higher than ${token}.`,
+      `${holderName} loses the lock at once, and ${next ? `${next.name ?? next.session} gets it` : "it is free"}.`,
+      `${holderName} may keep working without noticing. Only systems that check the fencing token refuse its writes: the next token is higher than ${token}.`,
     ],
     action: "Break the lock",
     danger: true,
@@ -255,7 +280,7 @@ const breakLock = (lock, of, next, token, claim) =>
       "DELETE",
       `${claim}?force=true&reason=${enc(`broken ${by()}`)}`,
       undefined,
-      match(token),
+      ifMatch(token),
     ],
-    done: `Broke ${lock}. ${of} no longer holds it.`,
+    done: `Broke ${lock}. ${holderName} no longer holds it.`,
   });

@@ -14,28 +14,31 @@ import {
   bytes,
   clock,
   count,
+  formatMs,
   h,
   icon,
   link,
-  missing,
+  listPlaceholder,
   order,
   quiet,
   seats,
   seconds,
   since,
-  span,
-  spark,
+  sparkline,
   table,
   tag,
-} from "../parts.js";
-import { first } from "./locks.js";
+} from "../components.js";
+import { noLocks } from "./locks.js";
 
 export const title = "Overview";
 
 const STUCK_MAX = 20;
 
+/** @param {Api["Member"]} member */
 const role = ({ role }) =>
   role !== "voter" && tag(role, role === "leader" && "good");
+
+/** @type {Column<Api["Member"]>[]} */
 const columns = [
   {
     head: "Member",
@@ -84,19 +87,22 @@ const columns = [
   },
 ];
 
+/** @param {string | number} duration */
 function milliseconds(duration) {
   return `${Number((seconds(duration) * 1000).toPrecision(2))} ms`;
 }
 
-function state({ answers, silent_since: silent, started_at: started }) {
-  if (!answers)
+/** @param {Api["Member"]} member */
+function state({ reachable, unreachable_since: silent, started_at: started }) {
+  if (!reachable)
     return h(
       "span.bad",
-      silent ? since(silent, "silent for ") : "does not respond",
+      silent ? since(silent, "unreachable for ") : "does not respond",
     );
   return ["up", since(started, " ")];
 }
 
+/** @param {Api["Disk"]} disk */
 function disk({ free_bytes: free, total_bytes: total }) {
   return h(
     "span.left",
@@ -107,23 +113,24 @@ function disk({ free_bytes: free, total_bytes: total }) {
 }
 
 export function show() {
-  const source = live("v1/cluster", 2000),
-    cluster = source.value;
-  if (!cluster) return h("section.list.overview", missing(source));
-  const traffic = live("v1/cluster/traffic", 5000).value,
-    space = live(`v1/namespaces/${enc(page.ns)}`, 10000).value;
+  /** @type {Source<Api["Cluster"]>} */
+  const source = live("v1/cluster", 2000);
+  const cluster = source.value;
+  if (!cluster) return h("section.list.overview", listPlaceholder(source));
+  const traffic = live("v1/cluster/traffic", 5000).value;
+  const namespace = live(`v1/namespaces/${enc(page.ns)}`, 10000).value;
   const [configs, others] = [
     "configs?limit=1000",
     "resources?kind=queues,schedules&limit=1000",
   ].map((path) => live(api(path)).value?.items);
-  const [locks, elections] = ["locks", "elections"].map(
-    (kind) => list(kind).value?.items,
-  );
+  /** @type {Api["Lock"][]} */
+  const locks = list("locks").value?.items;
+  const elections = list("elections").value?.items;
   // The list has no waiting times of clients.
   const stuck = (locks ?? [])
     .filter(
       ({ waiting, holder }) =>
-        waiting && now() - new Date(holder?.since) > LONG_WAIT_MS,
+        waiting && now() - Date.parse(holder?.since) > LONG_WAIT_MS,
     )
     .slice(0, STUCK_MAX)
     .map(({ name }) => live(api(`locks/${enc(name)}`), 15000).value)
@@ -133,15 +140,15 @@ export function show() {
     [cluster, configs, others, locks, elections, ...stuck],
     () => attention({ cluster, configs, others, locks, stuck, elections }),
   );
-  const all = [configs, others, locks, elections],
-    isEmpty = all.every((items) => items?.length === 0);
+  const all = [configs, others, locks, elections];
+  const isEmpty = all.every((items) => items?.length === 0);
   const seen = all.includes(undefined)
     ? "Members and disks"
     : `Members, disks, rollouts, locks, queues and elections in ${page.ns}`;
   return h(
     "section.list.overview",
     { key: "list" },
-    standing(cluster),
+    healthHeader(cluster),
     h(
       "div.columns",
       h(
@@ -159,21 +166,22 @@ export function show() {
       rows: order(cluster.members, ({ name }) => name),
       columns,
     }),
-    isEmpty && health(cluster).level === "good"
-      ? h("div.empty", first())
-      : h("div.columns", releases(configs), space && usage(space)),
+    isEmpty && health(cluster).severity === "good"
+      ? h("div.empty", noLocks())
+      : h("div.columns", releases(configs), namespace && usage(namespace)),
   );
 }
 
-function standing(cluster) {
-  const { level, word, text } = health(cluster),
-    leader = cluster.members.find(({ role }) => role === "leader");
+/** @param {Api["Cluster"]} cluster */
+function healthHeader(cluster) {
+  const { severity, word, text } = health(cluster);
+  const leader = cluster.members.find(({ role }) => role === "leader");
   return h(
     "header.state",
     seats(cluster.members, 112),
     h(
       "div",
-      h("h1", { class: level }, word),
+      h("h1", { class: severity }, word),
       h("p", text),
       leader &&
         quiet(
@@ -188,20 +196,24 @@ function standing(cluster) {
   );
 }
 
-const notice = ({ level, what, why, address }) =>
+/** @param {Notice} notice */
+const notice = ({ severity, what, why, url }) =>
   h(
     "li",
-    { key: what, class: level },
+    { key: what, class: severity },
     h(
-      address ? "a" : "div",
-      { href: address },
+      url ? "a" : "div",
+      { href: url },
       h("b", what),
       h("span", why),
-      address && icon("more"),
+      url && icon("more"),
     ),
   );
 
-// Recent changes, because a change often caused the incident.
+/**
+ * Recent changes, because a change often caused the incident.
+ * @param {ConfigSet[]} configs
+ */
 function releases(configs = []) {
   const newest = configs
     .filter((set) => set.newest)
@@ -234,6 +246,7 @@ function releases(configs = []) {
   );
 }
 
+/** @param {Api["NamespaceDocument"]} namespace */
 const usage = ({ quota = {}, usage: used }) =>
   used &&
   h(
@@ -242,9 +255,9 @@ const usage = ({ quota = {}, usage: used }) =>
     h(
       "dl",
       Object.entries(used).map(([what, number]) => {
-        const amount = what === "bytes" ? bytes : count,
-          limit = quota[what],
-          share = number / limit;
+        const amount = what === "bytes" ? bytes : count;
+        const limit = quota[/** @type {keyof Api["Quota"]} */ (what)];
+        const share = number / limit;
         return h(
           "div",
           h("dt", what),
@@ -261,23 +274,38 @@ const usage = ({ quota = {}, usage: used }) =>
 
 // ---- Traffic. The pointer marks the same moment in all charts.
 
+/** @type {number} */
 let at;
 
+/** @param {Api["Traffic"]} traffic */
 function charts({ step, ends_at: ends, requests, writes, failed, p99 }) {
-  const long = seconds(step),
-    last = requests.length - 1;
+  const stepSeconds = seconds(step);
+  const last = requests.length - 1;
+  /** @param {number} number */
   const rate = (number) =>
-    count((number / long).toFixed(number && number < 10 * long ? 1 : 0));
+    count(
+      (number / stepSeconds).toFixed(
+        number && number < 10 * stepSeconds ? 1 : 0,
+      ),
+    );
+  /**
+   * @template {string | number} V
+   * @param {string} what
+   * @param {V[]} values
+   * @param {(value: V) => string} text
+   * @param {string} [kind]
+   */
   const chart = (what, values, text, kind) =>
     h(
       "figure",
       h("figcaption", what, h("b", text(values[at ?? last]))),
-      spark(
-        values.map((value) => parseFloat(value) || 0),
+      sparkline(
+        values.map((value) => parseFloat(String(value)) || 0),
         at,
         kind,
       ),
     );
+  /** @param {EventOf<PointerEvent>} event */
   const move = (event) => {
     const box = event.target
       .closest("figure")
@@ -295,8 +323,8 @@ function charts({ step, ends_at: ends, requests, writes, failed, p99 }) {
   };
   const when =
     at === undefined
-      ? `Last ${span(requests.length * long * 1000)}`
-      : clock(new Date(ends) - (last - at) * long * 1000);
+      ? `Last ${formatMs(requests.length * stepSeconds * 1000)}`
+      : clock(Date.parse(ends) - (last - at) * stepSeconds * 1000);
   return h(
     "section",
     h("h2", when),

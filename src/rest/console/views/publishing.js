@@ -2,51 +2,60 @@
 // rollout.
 import {
   bind,
-  change,
   draw,
   example,
   go,
   here,
   href,
+  ifMatch,
   live,
-  match,
+  mutate,
 } from "../app.js";
-import { button, field, h, many, missing } from "../parts.js";
-import { changes, keyOf, path, underway } from "./items.js";
+import { button, field, h, listPlaceholder, plural } from "../components.js";
+import { activeRollout, changes, keyOf, path } from "./items.js";
 import { abortFirst } from "./rollout.js";
 
-const plan = { steps: "10, 50, 100", failures: 0, answer: "halt" };
-// The changes at the time when the user opened the page. Exactly these are
-// published.
+/** @type {Form} */
+const plan = { steps: "10, 50, 100", failures: 0, onFailure: "halt" };
+
+/**
+ * The changes at the time when the user opened the page. Exactly these are
+ * published.
+ * @type {{ id?: string, rows?: DiffRow[], text?: string, revision?: number }}
+ */
 let review = {};
 
+/** @param {Tab} tab */
 export function publish({ app, env, set, rows: all, changes: rows, draft }) {
-  if (!all.length) return missing(draft);
-  const id = path(app, env),
-    text = JSON.stringify(rows);
+  if (!all.length) return listPlaceholder(draft);
+  const id = path(app, env);
+  const text = JSON.stringify(rows);
   if (review.id !== id || !review.rows.length) review = { id, rows, text };
   if (review.text === text) review.revision = draft.value.revision;
   if (!rows.length)
     return h("div.empty", "The draft has no changes to publish.");
-  const { errors = [] } = live(`POST ${id}/releases?dry_run=true`).error ?? {},
-    isOutdated = review.text !== text;
-  const clients = set?.clients ?? 0,
-    busy = underway(set),
-    way = plan.way ?? (clients ? "steps" : "once"),
-    body = request(way, busy);
+  const { errors = [] } = live(`POST ${id}/releases?dry_run=true`).error ?? {};
+  const isOutdated = review.text !== text;
+  const clients = set?.clients ?? 0;
+  const busy = activeRollout(set);
+  /** @type {"steps" | "once" | "time"} */
+  const strategy = plan.strategy ?? (clients ? "steps" : "once");
+  const body = request(strategy, busy);
+  /** @param {Event} event */
   const submit = async (event) => {
     event.preventDefault();
-    const headers = set?.newest && match(set.newest.version);
+    const headers = set?.newest && ifMatch(set.newest.version);
     const done = {
       steps: "Published. The first clients get it now.",
       once: "Published.",
       time: "Scheduled.",
-    }[way];
-    if (!(await change("POST", `${id}/releases`, body, { headers, done })))
+    }[strategy];
+    if (!(await mutate("POST", `${id}/releases`, body, { headers, done })))
       return;
     Object.assign(plan, { message: "", abort: false });
     go(href("configuration", [app, env]));
   };
+  /** @param {DiffRow} diffRow */
   const problems = ({ name }) =>
     errors
       .filter(({ pointer }) => keyOf(pointer) === name)
@@ -54,7 +63,7 @@ export function publish({ app, env, set, rows: all, changes: rows, draft }) {
   return h(
     "form.publish",
     { onsubmit: submit },
-    h("h2", `Publish ${many(review.rows.length, "change")} to ${app}/${env}`),
+    h("h2", `Publish ${plural(review.rows.length, "change")} to ${app}/${env}`),
     changes(review.rows, problems),
     isOutdated &&
       h(
@@ -77,21 +86,21 @@ export function publish({ app, env, set, rows: all, changes: rows, draft }) {
     h(
       "fieldset",
       h("legend", "Rollout"),
-      ways(clients).map(([id, label, ...more]) => [
+      strategies(clients).map(([id, label, ...more]) => [
         h(
           "label.choice",
           h("input", {
             type: "radio",
-            name: "way",
-            checked: way === id,
+            name: "strategy",
+            checked: strategy === id,
             onchange: () => {
-              plan.way = id;
+              plan.strategy = id;
               draw();
             },
           }),
           label,
         ),
-        way === id && more.length > 0 && h("div.steps", more),
+        strategy === id && more.length > 0 && h("div.steps", more),
       ]),
     ),
     abortFirst(plan, busy),
@@ -103,19 +112,20 @@ export function publish({ app, env, set, rows: all, changes: rows, draft }) {
         "button.primary",
         { disabled: errors.length > 0 || isOutdated },
         errors.length
-          ? `Fix ${many(errors.length, "value")} first`
+          ? `Fix ${plural(errors.length, "value")} first`
           : `Publish release ${(set?.newest?.version ?? 0) + 1}`,
       ),
     ),
   );
 }
 
-const ways = (clients) => [
+/** @param {number} clients */
+const strategies = (clients) => [
   [
     "steps",
     "In steps",
     field(
-      `Percent of ${many(clients, "client")}`,
+      `Percent of ${plural(clients, "client")}`,
       "input",
       bind(plan, "steps", { inputmode: "numeric", pattern: "[\\d\\s,]+" }),
     ),
@@ -127,7 +137,7 @@ const ways = (clients) => [
     field(
       "If more fail",
       "select",
-      bind(plan, "answer"),
+      bind(plan, "onFailure"),
       h("option", { value: "halt" }, "halt"),
       h("option", { value: "rollback" }, "roll back"),
     ),
@@ -144,14 +154,19 @@ const ways = (clients) => [
   ],
 ];
 
-function request(way, busy) {
+/**
+ * @param {string} strategy
+ * @param {Rollout} busy
+ */
+function request(strategy, busy) {
+  /** @param {number} percent */
   const step = (percent) => ({ percent, max_failures: Number(plan.failures) });
   return {
     message: plan.message,
     draft_revision: review.revision,
-    ...(way === "steps" && {
+    ...(strategy === "steps" && {
       rollout: {
-        on_failure: plan.answer,
+        on_failure: plan.onFailure,
         steps: plan.steps
           .split(/[\s,]+/)
           .map(Number)
@@ -159,7 +174,7 @@ function request(way, busy) {
           .map(step),
       },
     }),
-    ...(way === "time" &&
+    ...(strategy === "time" &&
       plan.at && { publish_at: new Date(plan.at).toISOString() }),
     ...(busy && plan.abort && { abort_rollout: true }),
   };

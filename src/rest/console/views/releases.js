@@ -1,11 +1,14 @@
 // The releases of a configuration: the changes of each, and the way back to it.
-import { confirm, here, live, match, once } from "../app.js";
-import { ago, button, h, panel, quiet, tableOf, tag } from "../parts.js";
-import { changes, compare, path, underway } from "./items.js";
+import { confirm, here, ifMatch, live, once } from "../app.js";
+import { ago, button, h, panel, quiet, tableOf, tag } from "../components.js";
+import { activeRollout, changes, compare, path } from "./items.js";
 import { abortFirst, controls } from "./rollout.js";
 
+/** @param {Api["ListedRelease"]} row */
 const labels = (row) =>
   row.labels.map((label) => tag(label, label === "live" && "good"));
+
+/** @type {Column<Api["ListedRelease"]>[]} */
 const columns = [
   {
     head: "Release",
@@ -27,11 +30,14 @@ const columns = [
   },
 ];
 
+/** @param {Tab} tab */
 export function releases({ app, env, set, chosen }) {
-  const source = live(path(app, env, "/releases?limit=100")),
-    rows = source.items;
-  const address = (row) => here({}, [app, env, "releases", row.version]),
-    key = (row) => String(row.version);
+  const source = live(path(app, env, "/releases?limit=100"));
+  const rows = source.items;
+  /** @param {Api["ListedRelease"]} row */
+  const url = (row) => here({}, [app, env, "releases", row.version]);
+  /** @param {Api["ListedRelease"]} row */
+  const key = (row) => String(row.version);
   return [
     tableOf(source, "No releases yet.", {
       id: `Releases of ${app}/${env}`,
@@ -39,45 +45,60 @@ export function releases({ app, env, set, chosen }) {
       columns,
       key,
       selected: chosen,
-      address,
+      url,
     }),
-    chosen !== undefined && one(app, env, set, Number(chosen)),
+    chosen !== undefined && details(app, env, set, Number(chosen)),
   ];
 }
 
-function one(app, env, set, version) {
+/**
+ * @param {string} app
+ * @param {string} env
+ * @param {ConfigSet} set
+ * @param {number} version
+ */
+function details(app, env, set, version) {
+  /**
+   * @param {number} version
+   * @param {string} rest
+   */
   const read = (version, rest = "?view=full") =>
     version
       ? once(path(app, env, `/releases/${version}${rest}`)).value
       : { items: {} };
-  const now = read(version),
-    lives = set?.live?.version,
-    rollout = underway(set),
-    isRolling = version === rollout.version;
+  const now = read(version);
+  const liveVersion = set?.live?.version;
+  const rollout = activeRollout(set);
+  const isRolling = version === rollout.version;
   // From the live release, the way leads back to the one before, unless that
   // was itself rolled back.
-  const goal =
-    lives &&
+  const target =
+    liveVersion &&
     !isRolling &&
-    (version !== lives ? version : !now?.rollback_to && now?.base);
-  const back = goal ? read(goal, `/diff?against=${lives}`) : [],
-    title = h("h2", `Release ${version}`);
+    (version !== liveVersion ? version : !now?.rollback_to && now?.base);
+  const back = target ? read(target, `/diff?against=${liveVersion}`) : [];
+  const title = h("h2", `Release ${version}`);
   const found = [
-      now && read(now.base),
-      read(version, "/diff"),
-      read(lives),
-      read(goal),
-      back,
-    ],
-    [before, patch, live, old] = found;
+    now && read(now.base),
+    read(version, "/diff"),
+    read(liveVersion),
+    read(target),
+    back,
+  ];
+  const [before, patch, live, old] = found;
   if (!now || found.includes(undefined)) return panel(title, quiet("Loading…"));
+  /**
+   * @param {{ items: Items }} was
+   * @param {{ items: Items }} now
+   * @param {Patch} patch
+   */
   const rows = (was, now, patch) =>
     changes(
       compare(was.items, now.items, patch).filter(({ change }) => change),
     );
   const rollBack = () =>
     confirm({
-      title: `Roll back to release ${goal}?`,
+      title: `Roll back to release ${target}?`,
       text: `All clients get its values at once, as release ${set.newest.version + 1}. Later edits of the draft stay.`,
       more: (form) => [
         back.length
@@ -86,16 +107,16 @@ function one(app, env, set, version) {
         abortFirst(form, rollout),
       ],
       action: "Roll back",
-      done: `Rolled back to release ${goal}.`,
+      done: `Rolled back to release ${target}.`,
       request: ({ abort }) => [
         "POST",
         path(app, env, "/releases"),
         {
-          rollback_to: goal,
-          message: `Roll back to release ${goal}`,
+          rollback_to: target,
+          message: `Roll back to release ${target}`,
           ...(abort && { abort_rollout: true }),
         },
-        match(set.newest.version),
+        ifMatch(set.newest.version),
       ],
     });
   return panel(
@@ -104,8 +125,8 @@ function one(app, env, set, version) {
     quiet(now.author && `${now.author}, `, ago(now.released_at)),
     isRolling
       ? controls(app, env, rollout)
-      : goal &&
-          h("div.actions", button(`Roll back to release ${goal}…`, rollBack)),
+      : target &&
+          h("div.actions", button(`Roll back to release ${target}…`, rollBack)),
     h("h3", now.base ? `Changes since release ${now.base}` : "Values"),
     rows(before, now, patch),
   );

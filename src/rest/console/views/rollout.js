@@ -1,9 +1,22 @@
 // A rollout: its progress, and buttons to pause, resume, promote or abort it.
-import { change, check, confirm, href } from "../app.js";
-import { bar, button, count, h, many, meta, quiet, risky } from "../parts.js";
+import { check, confirm, href, mutate } from "../app.js";
+import {
+  bar,
+  button,
+  count,
+  h,
+  meta,
+  plural,
+  quiet,
+  risky,
+} from "../components.js";
 import { path, states } from "./items.js";
 
-// Another release can be published only after the rollout has been aborted.
+/**
+ * Another release can be published only after the rollout has been aborted.
+ * @param {Form} form
+ * @param {Rollout} rollout
+ */
 export const abortFirst = (form, { version, state }) =>
   version &&
   h(
@@ -12,10 +25,28 @@ export const abortFirst = (form, { version, state }) =>
     `Abort release ${version}, which is ${states[state]}`,
   );
 
+/**
+ * @param {string} app
+ * @param {string} env
+ * @param {Rollout} rollout
+ */
 export function controls(app, env, { version, state, applied }) {
-  const to = (what) => path(app, env, `/rollout/${what}?version=${version}`),
-    post = (what, done) => () => change("POST", to(what), undefined, { done });
-  const ask = (what, title, action, text, done) => () =>
+  /** @param {string} what */
+  const to = (what) => path(app, env, `/rollout/${what}?version=${version}`);
+  /**
+   * @param {string} what
+   * @param {string} done
+   */
+  const post = (what, done) => () =>
+    mutate("POST", to(what), undefined, { done });
+  /**
+   * @param {string} what
+   * @param {string} title
+   * @param {string} action
+   * @param {Child} text
+   * @param {string} done
+   */
+  const confirmAction = (what, title, action, text, done) => () =>
     confirm({
       title,
       text,
@@ -24,20 +55,20 @@ export function controls(app, env, { version, state, applied }) {
       request: () => ["POST", to(what)],
       done,
     });
-  const promote = ask(
+  const promote = confirmAction(
     "promote",
     `Release ${version} to all clients?`,
     "Release to all",
     "The remaining steps are skipped.",
     "All clients get it now.",
   );
-  const abort = ask(
+  const abort = confirmAction(
     "abort",
     `Abort the rollout of release ${version}?`,
     "Abort the rollout",
     [
       applied > 0 &&
-        `The ${many(applied, "client")} that already run it return to the live release.`,
+        `The ${plural(applied, "client")} that already run it return to the live release.`,
       "No other client gets it. Its changes leave the draft too.",
     ],
     `Aborted the rollout of release ${version}.`,
@@ -56,7 +87,12 @@ export function controls(app, env, { version, state, applied }) {
   );
 }
 
-export function strip(app, env, rollout) {
+/**
+ * @param {string} app
+ * @param {string} env
+ * @param {Rollout} rollout
+ */
+export function rolloutBanner(app, env, rollout) {
   const { version, state, steps, failed, begins_at: begins } = rollout;
   return h(
     "section.rollout",
@@ -73,7 +109,7 @@ export function strip(app, env, rollout) {
           {
             href: href("configuration", [app, env, "clients"], { q: "failed" }),
           },
-          `${many(failed, "client")} failed`,
+          `${plural(failed, "client")} failed`,
         ),
       ],
     ),
@@ -86,11 +122,15 @@ export function strip(app, env, rollout) {
   );
 }
 
+/**
+ * @param {Rollout} rollout
+ * @param {number} at
+ */
 function stage({ state, step, steps, applied, baking }, at) {
-  const { min_acks: needed, selector, percent, bake } = steps[at],
-    before = at ? steps[at - 1].min_acks : 0;
-  const isDone = at + 1 < step,
-    isNow = at + 1 === step && state !== "scheduled";
+  const { min_acks: needed, selector, percent, bake } = steps[at];
+  const before = at ? steps[at - 1].min_acks : 0;
+  const isDone = at + 1 < step;
+  const isNow = at + 1 === step && state !== "scheduled";
   const progress = baking
     ? `${count(applied)} applied; waits for ${bake}`
     : `${count(applied)} of ${count(needed)}`;

@@ -1,29 +1,30 @@
 // Sessions: the owners of locks and keys.
-import { api, confirm, list, live, memo, page, place } from "../app.js";
+import { api, confirm, list, live, memo, page, routeOf } from "../app.js";
 import {
-  absent,
   button,
-  called,
-  facts,
-  found,
+  definitions,
+  emptyState,
+  filtered,
+  formatDuration,
   h,
-  lasting,
+  kindName,
   link,
   listing,
-  many,
   meta,
   name,
   named,
   order,
   panel,
+  panelPlaceholder,
+  plural,
   quiet,
   risky,
-  teach,
   timeLeft,
-} from "../parts.js";
+} from "../components.js";
 
 export const title = "Sessions";
 
+/** @type {Column<Api["Session"]>[]} */
 const columns = [
   named(
     "Session",
@@ -47,6 +48,7 @@ const columns = [
 ];
 
 export function show() {
+  /** @type {ListSource<Api["Session"]>} */
   const source = list("sessions");
   const all = memo("sessions", [source.items], () =>
     order(source.items, (row) => row.name),
@@ -56,9 +58,9 @@ export function show() {
       title,
       source,
       columns,
-      rows: found(title, all, (row) => [row.name, row.id, meta(row.labels)]),
+      rows: filtered(title, all, (row) => [row.name, row.id, meta(row.labels)]),
       filter: "Name, label or id",
-      empty: teach(
+      empty: emptyState(
         "open sessions",
         "Clients hold locks and lead elections through a session. Open one:",
         "POST",
@@ -66,65 +68,67 @@ export function show() {
         { ttl: "1m", name: "me" },
       ),
     }),
-    page.parts.length > 0 && one(page.parts[0]),
+    page.parts.length > 0 && details(page.parts[0]),
   ];
 }
 
-function one(id) {
-  const path = api(`sessions/${id}`),
-    source = live(path, 2000),
-    { value, error } = source;
+/** @param {string} id */
+function details(id) {
+  const path = api(`sessions/${id}`);
+  /** @type {Source<Api["SessionState"]>} */
+  const source = live(path, 2000);
+  const { value, error } = source;
   if (!value || error?.status === 404)
-    return absent(
+    return panelPlaceholder(
       h("h2", h("code", id)),
       source,
       "This session has ended, and everything it held was released.",
     );
-  const { claims } = value,
-    of = value.name ?? id,
-    waiting = claims.filter(({ state }) => state === "queued").length,
-    held = claims.length - waiting;
+  const { claims } = value;
+  const owner = value.name ?? id;
+  const waiting = claims.filter(({ state }) => state === "queued").length;
+  const held = claims.length - waiting;
   const end = () =>
     confirm({
-      title: `Close the session of ${of}?`,
+      title: `Close the session of ${owner}?`,
       text: [
         claims.length
-          ? `This releases ${many(claims.length, "claim")} and deletes the session's keys in one step. The next in line takes over.`
+          ? `This releases ${plural(claims.length, "claim")} and deletes the session's keys in one step. The next waiter takes over.`
           : "This deletes the session's keys.",
-        `${of} may keep working until its next keepalive fails.`,
+        `${owner} may keep working until its next keepalive fails.`,
       ],
-      typed: claims.length > 1 && of,
+      typed: claims.length > 1 && owner,
       action: "Close the session",
       danger: true,
       request: () => ["DELETE", path],
-      done: `Closed the session of ${of}.`,
+      done: `Closed the session of ${owner}.`,
     });
   return panel(
-    h("h2", of),
+    h("h2", owner),
     h(
       "p",
-      held ? ["Holds ", h("b", many(held, "claim"))] : "Holds nothing",
+      held ? ["Holds ", h("b", plural(held, "claim"))] : "Holds nothing",
       waiting > 0 && [", waits for ", h("b", waiting)],
     ),
     h("div.actions", button("Close…", end, risky)),
-    facts({
+    definitions({
       "Lease left": timeLeft(id),
-      TTL: lasting(value.ttl),
-      Keepalive: `every ${lasting(value.keepalive_interval)}`,
+      TTL: formatDuration(value.ttl),
+      Keepalive: `every ${formatDuration(value.keepalive_interval)}`,
       ...value.labels,
       Id: h("code", id),
       "etcd lease": h("code", value.lease_id),
     }),
     claims.length > 0 && h("h3", "Claims"),
     h(
-      "ol.line.bare",
+      "ol.entries.bare",
       claims.map(({ resource, state }) => {
-        const { kind, name: what, address } = place(resource);
+        const { kind, name: what, url } = routeOf(resource);
         return h(
           "li",
           { key: resource },
-          link(address, name(what)),
-          quiet(state === "queued" ? "waits" : called(kind)),
+          link(url, name(what)),
+          quiet(state === "queued" ? "waits" : kindName(kind)),
         );
       }),
     ),

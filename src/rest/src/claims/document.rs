@@ -3,7 +3,7 @@
 use model::Identity;
 use node::Claim;
 use recipes::names::SessionId;
-use recipes::{ClaimRecord, Place, ResourceKind};
+use recipes::{ClaimRecord, ClaimTarget, ResourceKind};
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -15,7 +15,7 @@ use crate::sessions::record::Lifetime;
 use crate::sessions::record::expires_in;
 use crate::state::Rest;
 
-/// A session's place in the queue of a lock.
+/// A session's position in the queue of a lock.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Claim, example = json!({
     "lock": "nightly", "state": "held", "token": 18420, "session": "694d805f7877a227", "ttl": "60s", "keepalive_interval": "20s",
@@ -52,7 +52,7 @@ pub(crate) struct ClaimDocument {
     pub(crate) session: String,
     /// Lifetime of the session.
     #[serde(flatten)]
-    pub(crate) life: Lifetime,
+    pub(crate) lifetime: Lifetime,
     /// Mode of a claim on a read-write lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) mode: Option<Mode>,
@@ -73,7 +73,7 @@ pub(crate) struct ClaimDocument {
     pub(crate) etcd_key: String,
     /// Path of the lock.
     pub(crate) resource: String,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -108,8 +108,12 @@ impl ClaimDocument {
     ) -> Self {
         let holder = match &claim.holder {
             Some(kv) if !claim.is_held() => {
-                let life = expires_in(rest, kv).await;
-                Some(Holder::of(rest, caller, resource, kv).await.with_life(life))
+                let lifetime = expires_in(rest, kv).await;
+                Some(
+                    Holder::of(rest, caller, resource, kv)
+                        .await
+                        .with_lifetime(lifetime),
+                )
             }
             _ => None,
         };
@@ -136,7 +140,7 @@ impl ClaimDocument {
             position: (!claim.is_held()).then(|| claim.ahead()),
             holder,
             session: SessionId::of(claim.lease).to_string(),
-            life: Lifetime::of_named(rest, caller, claim.lease),
+            lifetime: Lifetime::of_named(rest, caller, claim.lease),
             mode,
             permits: record.permits,
             locks: locks_of(resource, &record),
@@ -151,9 +155,9 @@ impl ClaimDocument {
 
 /// Mode of a claim on a read-write lock.
 fn mode_of(claim: &Claim, record: &ClaimRecord) -> Option<Mode> {
-    match claim.places.first()? {
-        Place::Writer { .. } if record.shared.is_none() => Some(Mode::Exclusive),
-        Place::Writer { .. } | Place::Reader { .. } => Some(Mode::Shared),
-        Place::Mutex { .. } | Place::Permits { .. } => None,
+    match claim.targets.first()? {
+        ClaimTarget::Writer { .. } if record.shared.is_none() => Some(Mode::Exclusive),
+        ClaimTarget::Writer { .. } | ClaimTarget::Reader { .. } => Some(Mode::Shared),
+        ClaimTarget::Mutex { .. } | ClaimTarget::Permits { .. } => None,
     }
 }

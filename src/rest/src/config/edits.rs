@@ -54,7 +54,7 @@ pub(crate) struct DraftDocument {
     pub(crate) changes: JsonPatch,
     /// Whether the draft has a schema.
     pub(crate) has_schema: bool,
-    /// Store revision of this answer. To publish exactly this draft, send it as `draft_revision`.
+    /// Store revision of this response. To publish exactly this draft, send it as `draft_revision`.
     pub(crate) revision: i64,
 }
 

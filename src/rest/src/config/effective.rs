@@ -69,7 +69,7 @@ pub(crate) struct ConfigDocument {
     pub(crate) items: Option<BTreeMap<String, LayeredItem>>,
     /// Position in the history of the configuration. `…/events?cursor=…` sends all later changes.
     pub(crate) cursor: String,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 

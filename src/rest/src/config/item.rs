@@ -37,7 +37,7 @@ pub(crate) struct ItemDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<serde_json::Value>, examples("50"))]
     pub(crate) value: Option<Value>,
-    /// Encoding of the value in this answer.
+    /// Encoding of the value in this response.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) encoding: Option<Encoding>,
     /// The original media type.

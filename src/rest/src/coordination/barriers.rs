@@ -36,7 +36,7 @@ pub(crate) struct Barrier {
     /// Its key.
     #[schema(examples("/default/barriers/migration"))]
     pub(crate) etcd_key: String,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -111,7 +111,7 @@ pub(crate) async fn hold(
     ))
 }
 
-/// Shows a barrier. With `wait` the answer comes as soon as the barrier is free.
+/// Shows a barrier. With `wait` the response comes as soon as the barrier is free.
 #[utoipa::path(
     get,
     path = "/barriers/{name}",

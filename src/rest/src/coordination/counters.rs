@@ -56,7 +56,7 @@ pub(crate) struct Counter {
     pub(crate) value: i64,
     /// Store revision of the last change, and the ETag; 0 for a counter that was never changed.
     pub(crate) mod_revision: i64,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -90,7 +90,7 @@ list_of!(
     Counter
 );
 
-fn answer(counter: &Resource, value: i64, mod_revision: Revision, revision: Revision) -> Response {
+fn respond(counter: &Resource, value: i64, mod_revision: Revision, revision: Revision) -> Response {
     let tag = format!("\"{mod_revision}\"");
     reply(
         StatusCode::OK,
@@ -114,7 +114,7 @@ async fn change(
         .map_err(Problem::of_write)?;
     match outcome {
         CounterOutcome::Changed { value, counter } => {
-            Ok(answer(resource, value, counter.mod_revision, revision))
+            Ok(respond(resource, value, counter.mod_revision, revision))
         }
         CounterOutcome::OutOfBounds { value } => {
             let detail = format!("{name}: the value is {value}, and the sum is out of bounds");
@@ -239,8 +239,8 @@ pub(crate) async fn show(
         .await
         .map_err(Problem::of_read)?;
     let Some(kv) = read.kvs.first() else {
-        return Ok(answer(&counter, 0, Revision::ZERO, read.revision));
+        return Ok(respond(&counter, 0, Revision::ZERO, read.revision));
     };
     let value = recipes::sync::number(&kv.value).ok_or_else(|| not_a_number(&counter.name))?;
-    Ok(answer(&counter, value, kv.mod_revision, read.revision))
+    Ok(respond(&counter, value, kv.mod_revision, read.revision))
 }

@@ -87,11 +87,11 @@ pub(crate) struct Membership {
     pub(crate) member: GroupMember,
     /// Lifetime of its session.
     #[serde(flatten)]
-    pub(crate) life: Lifetime,
+    pub(crate) lifetime: Lifetime,
     /// Path of the group.
     #[schema(examples("/v1/groups/workers"))]
     pub(crate) resource: String,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -104,7 +104,7 @@ pub(crate) struct Group {
     /// Number of members.
     #[schema(examples(1))]
     pub(crate) size: i64,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -144,9 +144,9 @@ impl GroupState {
             .into_iter()
             .map(GroupMember::from)
             .take_while(|member| {
-                let has_room = bytes < MEMBERS_BYTES_MAX;
+                let has_capacity = bytes < MEMBERS_BYTES_MAX;
                 bytes += serde_json::to_vec(member).map_or(0, |text| text.len());
-                has_room
+                has_capacity
             });
         let members = members.collect();
         Self {
@@ -259,7 +259,7 @@ async fn join_or_update(request: Participation<MemberRequest>) -> Result<Respons
     let membership = Membership {
         group: group.name.clone(),
         member: GroupMember::from(&kv),
-        life: Lifetime::of_key(&rest, &kv),
+        lifetime: Lifetime::of_key(&rest, &kv),
         resource: group.url(),
         revision: revision.get(),
     };
@@ -331,8 +331,8 @@ pub(crate) async fn show(
             .flat_map(|member| &member.name)
             .map(String::len)
             .sum::<usize>();
-    let answer = || reply(StatusCode::OK, keys.revision(), [], &state);
-    Ok(rest.rendering.run(&group.namespace, bytes, answer).await)
+    let response = || reply(StatusCode::OK, keys.revision(), [], &state);
+    Ok(rest.rendering.run(&group.namespace, bytes, response).await)
 }
 
 /// Follows a group. Each event has all members as of one store revision.

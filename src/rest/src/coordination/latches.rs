@@ -56,10 +56,10 @@ pub(crate) struct Latch {
     pub(crate) remaining: u64,
     /// Initial count.
     pub(crate) count: u64,
-    /// Whether this request changed the count. Only in answers to `count-downs`.
+    /// Whether this request changed the count. Only in responses to `count-downs`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) counted: Option<bool>,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -101,13 +101,13 @@ where
 {
     let mut recipe = first;
     loop {
-        let answer = rest
+        let response = rest
             .handle
             .run(caller.clone(), recipe)
             .await
             .map_err(Problem::of_write)?;
-        if answer.1 != LatchOutcome::PartiesRemain {
-            return Ok(answer);
+        if response.1 != LatchOutcome::PartiesRemain {
+            return Ok(response);
         }
         recipe = further.clone();
     }
@@ -143,7 +143,7 @@ pub(crate) async fn set(
         Problem::invalid(format!("count must be between 1 and {LATCH_COUNT_MAX}"))
     })?;
     let parties = latch.meta();
-    rest.check_lines(&caller, once(&parties))?;
+    rest.check_wait_queues(&caller, once(&parties))?;
     let recipe = SetLatch {
         key: key(&latch),
         parties,
@@ -229,7 +229,7 @@ pub(crate) async fn count_down(
     }
 }
 
-/// Shows a latch. With `wait` the answer comes as soon as the latch is open.
+/// Shows a latch. With `wait` the response comes as soon as the latch is open.
 #[utoipa::path(
     get,
     path = "/latches/{name}",
@@ -293,7 +293,7 @@ pub(crate) async fn drop_latch(
     Call(caller, latch): Call,
 ) -> Result<Response, Problem> {
     let parties = latch.meta();
-    rest.check_lines(&caller, once(&parties))?;
+    rest.check_wait_queues(&caller, once(&parties))?;
     let first = DropLatch {
         key: key(&latch),
         parties,

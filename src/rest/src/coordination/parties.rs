@@ -65,14 +65,14 @@ pub(crate) struct Party {
     pub(crate) session: Option<String>,
     /// Lifetime of the session.
     #[serde(flatten)]
-    pub(crate) life: Lifetime,
+    pub(crate) lifetime: Lifetime,
     /// Path of the barrier.
     pub(crate) resource: String,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
-/// State of a round for the answer to one party.
+/// State of a round for the response to one party.
 pub(crate) struct RoundState {
     pub(crate) state: Phase,
     pub(crate) generation: u64,
@@ -98,7 +98,7 @@ pub(crate) struct PartyBarrier {
     /// Number of parties that have arrived.
     #[schema(examples(1))]
     pub(crate) arrived: i64,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -162,10 +162,10 @@ pub(crate) async fn show_cyclic(
 }
 
 async fn show(rest: &Rest, caller: &Identity, barrier: &Resource) -> Result<Response, Problem> {
-    let line = by_creation(&parties_of(barrier)).with_limit(SESSIONS_MAX);
+    let wait_queue = by_creation(&parties_of(barrier)).with_limit(SESSIONS_MAX);
     let read = rest
         .handle
-        .range(caller, line)
+        .range(caller, wait_queue)
         .await
         .map_err(Problem::of_read)?;
     let found = PartyBarrier::of(rest.at(caller, read.revision), barrier, read.count)
@@ -217,8 +217,8 @@ pub(crate) fn mismatch(barrier: &Resource, parties: u64) -> Problem {
 }
 
 impl Party {
-    /// The answer to a party: 200 when all parties have arrived, else 202.
-    pub(crate) fn answer(
+    /// The response to a party: 200 when all parties have arrived, else 202.
+    pub(crate) fn respond(
         rest: &Rest,
         caller: &Identity,
         barrier: &Resource,
@@ -239,7 +239,7 @@ impl Party {
             parties,
             arrived,
             session: session.map(|lease| SessionId::of(lease).to_string()),
-            life: session
+            lifetime: session
                 .map(|lease| Lifetime::of_named(rest, caller, lease))
                 .unwrap_or_default(),
             resource: barrier.url(),

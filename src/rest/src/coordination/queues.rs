@@ -1,7 +1,7 @@
 //! Work queues. A consumer takes messages in order, each on loan, and settles them. Delivery is at
 //! least once.
 //!
-//! The id of a loan is `<message>.<token>`. Because of the token, a consumer that lost its loan
+//! The id of a delivery is `<message>.<token>`. Because of the token, a consumer that lost its loan
 //! cannot settle the next loan of the message.
 
 use std::time::Duration;
@@ -26,9 +26,9 @@ use crate::problem::{Kind, Problem};
 use crate::request::body::{self, Json};
 use crate::request::call::Call;
 use crate::request::caller::Caller;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
-use crate::request::path::LoanPath;
+use crate::request::path::DeliveryPath;
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::resource::{Named, Resource};
@@ -39,7 +39,7 @@ use crate::sessions::record::Lifetime;
 use crate::sessions::settings::SessionRequest;
 use crate::state::{ReadAt, Rest};
 
-/// Longest TTL of a loan, and longest delay.
+/// Longest TTL of a delivery, and longest delay.
 const LEASE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Settings of a queue. All fields are optional.
@@ -58,10 +58,10 @@ pub(crate) struct QueueState {
     /// Its name, namespace and path.
     #[serde(flatten)]
     pub(crate) named: Named,
-    /// Number of messages, including messages on loan and delayed messages.
+    /// Number of messages, including messages in flight and delayed messages.
     pub(crate) messages: i64,
-    /// Number of messages on loan.
-    pub(crate) on_loan: usize,
+    /// Number of messages in flight.
+    pub(crate) in_flight: usize,
     /// Number of delayed messages.
     pub(crate) delayed: usize,
     /// Maximum number of deliveries of a message; absent without a limit.
@@ -70,7 +70,7 @@ pub(crate) struct QueueState {
     /// Name of the queue for dead letters.
     #[schema(examples("jobs.dead"))]
     pub(crate) dead_letters: String,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -80,7 +80,7 @@ pub(crate) struct SentMessage {
     /// Id of the message.
     #[schema(examples("0000000000001842"))]
     pub(crate) message: String,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -89,20 +89,21 @@ pub(crate) struct SentMessage {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"ttl": "60s"}))]
 pub(crate) struct TakeRequest {
-    /// Duration of the loan without a keepalive: `1s` to `168h`, raised to whole seconds and to the
-    /// shortest TTL of a session. The loan gets a session of its own, which ends with it.
-    pub(crate) ttl: Option<Span>,
-    /// An open session, as an alternative to `ttl`. The loan ends with the session at the latest.
+    /// Duration of the delivery without a keepalive: `1s` to `168h`, raised to whole seconds and to
+    /// the shortest TTL of a session. The delivery gets a session of its own, which ends with it.
+    pub(crate) ttl: Option<ApiDuration>,
+    /// An open session, as an alternative to `ttl`. The delivery ends with the session at the
+    /// latest.
     pub(crate) session: Option<String>,
     /// Longest wait for a message: up to `10m`. Default `0s`. The wait does not keep the session
     /// alive.
-    pub(crate) wait: Option<Span>,
+    pub(crate) wait: Option<ApiDuration>,
 }
 
-/// A message on loan.
+/// A delivery of a message.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Loan {
-    /// Id of the loan, for `…/claims/{claim}`.
+pub(crate) struct Delivery {
+    /// Id of the delivery, for `…/claims/{claim}`.
     #[schema(examples("0000000000001842.1845"))]
     pub(crate) claim: String,
     /// Id of the message.
@@ -116,17 +117,17 @@ pub(crate) struct Loan {
     /// Number of deliveries of the message, this one included.
     #[schema(examples(1))]
     pub(crate) attempt: u64,
-    /// Fencing token. It rises with every loan of the message. Send it to the systems that the work
-    /// changes, which must refuse lower tokens.
+    /// Fencing token. It rises with every delivery of the message. Send it to the systems that the
+    /// work changes, which must refuse lower tokens.
     #[schema(examples(1845))]
     pub(crate) token: i64,
-    /// Session of the loan. Its keepalives extend the loan.
+    /// Session of the delivery. Its keepalives extend the delivery.
     #[schema(examples("694d805f7877a227"))]
     pub(crate) session: String,
     /// Lifetime of the session.
     #[serde(flatten)]
-    pub(crate) life: Lifetime,
-    /// Store revision of this answer.
+    pub(crate) lifetime: Lifetime,
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -137,7 +138,7 @@ pub(crate) struct Loan {
 pub(crate) struct NackRequest {
     /// Delay before the next delivery: `1s` to `168h`, raised to whole seconds and to the shortest
     /// TTL of a session. Default: no delay.
-    pub(crate) delay: Option<Span>,
+    pub(crate) delay: Option<ApiDuration>,
 }
 
 /// Keys and prefixes of the parts of a queue.
@@ -169,7 +170,7 @@ impl Parts {
 }
 
 /// TTL of a lease in seconds, from the field `field`.
-fn seconds(field: &str, span: Span) -> Result<i64, Problem> {
+fn seconds(field: &str, span: ApiDuration) -> Result<i64, Problem> {
     let span = span.within(field, Duration::from_secs(1), LEASE_MAX)?;
     let seconds = span.as_secs() + u64::from(span.subsec_nanos() > 0);
     Ok(i64::try_from(seconds).expect("the longest is a week"))
@@ -252,13 +253,13 @@ impl QueueState {
             .await?
             .kvs;
         let holds = meta.iter().filter(|kv| kv.key.starts_with(&parts.holds));
-        let (delayed, on_loan): (Vec<_>, Vec<_>) =
+        let (delayed, in_flight): (Vec<_>, Vec<_>) =
             holds.partition(|kv| recipes::sync::is_delay(&kv.value));
         let setting = meta.iter().find(|kv| kv.key == parts.attempts_max);
         Ok(Self {
             named: queue.named(),
             messages: at.count(parts.messages).await?,
-            on_loan: on_loan.len(),
+            in_flight: in_flight.len(),
             delayed: delayed.len(),
             max_attempts: setting.and_then(|kv| std::str::from_utf8(&kv.value).ok()?.parse().ok()),
             dead_letters: queue.name.clone() + ".dead",
@@ -315,7 +316,7 @@ pub(crate) async fn send(
     if is_full
         && rest
             .handle
-            .answered_before(caller.identity())
+            .stored_response(caller.identity())
             .await
             .map_err(Problem::of_write)?
             .is_none()
@@ -350,14 +351,17 @@ pub(crate) async fn send(
     ))
 }
 
-fn delay_lease(rest: &Rest, delay: Option<Span>) -> Result<Option<recipes::OpenSession>, Problem> {
+fn delay_lease(
+    rest: &Rest,
+    delay: Option<ApiDuration>,
+) -> Result<Option<recipes::OpenSession>, Problem> {
     let Some(delay) = delay else { return Ok(None) };
     let lease = rest.handle.leases().plain(seconds("delay", delay)?);
     lease.map(Some).map_err(Problem::of_write)
 }
 
-/// Takes the oldest available message on loan. If the consumer disconnects before the answer, the
-/// message is available again.
+/// Takes the oldest available message in flight. If the consumer disconnects before the response,
+/// the message is available again.
 #[utoipa::path(
     post,
     path = "/queues/{name}/claims",
@@ -366,7 +370,7 @@ fn delay_lease(rest: &Rest, delay: Option<Span>) -> Result<Option<recipes::OpenS
     params(("name" = String, Path, description = "Its name", example = "jobs"), IfLock, IdempotencyKey),
     request_body = TakeRequest,
     responses(
-        (status = 201, description = "A message on loan", body = Loan, headers(("Location" = String, description = "The loan"))),
+        (status = 201, description = "A delivery of a message", body = Delivery, headers(("Location" = String, description = "The delivery"))),
         (status = 204, description = "No message until the end of the wait"),
         (status = 404, description = "`session-not-found`"),
         (status = 409, description = "`queue-full`"),
@@ -377,7 +381,7 @@ pub(crate) async fn take(
     Idempotent(rest, Json(request)): Idempotent<Json<TakeRequest>>,
 ) -> Result<Response, Problem> {
     let wait = wait::in_body(request.wait)?;
-    let session = loan_session(&rest, &queue.namespace, request.session, request.ttl).await?;
+    let session = delivery_session(&rest, &queue.namespace, request.session, request.ttl).await?;
     let Parts {
         messages,
         holds,
@@ -413,7 +417,7 @@ pub(crate) async fn take(
         } => {
             let shown = RequestedEncoding::Auto.show(&message.value);
             let name = String::from_utf8_lossy(&message.key[id_at..]).into_owned();
-            let loan = Loan {
+            let delivery = Delivery {
                 claim: format!("{name}.{}", hold.create_revision),
                 message: name,
                 value: shown.value,
@@ -421,38 +425,38 @@ pub(crate) async fn take(
                 attempt,
                 token: hold.create_revision.get(),
                 session: SessionId::of(hold.lease).to_string(),
-                life: Lifetime::of_key(&rest, &hold),
+                lifetime: Lifetime::of_key(&rest, &hold),
                 revision: revision.get(),
             };
             let location = format!(
                 "{}/claims/{}",
                 queue.url(),
-                crate::request::url::escape_in_path(&loan.claim)
+                crate::request::url::escape_in_path(&delivery.claim)
             );
             Ok(reply(
                 StatusCode::CREATED,
                 revision,
                 [(LOCATION, location)],
-                &loan,
+                &delivery,
             ))
         }
         TakeOutcome::Empty { .. } => Ok(StatusCode::NO_CONTENT.into_response()),
         TakeOutcome::NoSession(why) => Err(wait::absent(&session, why)),
         TakeOutcome::Over => {
-            let detail = format!("{}: the loan of this request has ended", queue.name);
+            let detail = format!("{}: the delivery of this request has ended", queue.name);
             Err(Problem::new(Kind::ClaimNotFound, detail))
         }
     }
 }
 
-/// The session for a loan: an open one, or a new one.
-async fn loan_session(
+/// The session for a delivery: an open one, or a new one.
+async fn delivery_session(
     rest: &Rest,
     namespace: &Namespace,
     session: Option<String>,
-    ttl: Option<Span>,
+    ttl: Option<ApiDuration>,
 ) -> Result<recipes::Session, Problem> {
-    let loan_session = match (session, ttl) {
+    let delivery_session = match (session, ttl) {
         (Some(_), Some(_)) => return Err(Problem::invalid("send either ttl or session, not both")),
         (Some(id), None) => open_session(rest, namespace, SessionId::parse(&id)?).await?,
         (None, Some(ttl)) => {
@@ -464,13 +468,13 @@ async fn loan_session(
             .with_claim(namespace)?
         }
         (None, None) => {
-            let detail = "send ttl, the duration of the loan without a keepalive, such as \"60s\"; or send session";
+            let detail = "send ttl, the visibility timeout, such as \"60s\"; or send session";
             return Err(Problem::invalid(detail));
         }
     };
     rest.handle
         .sessions()
-        .of_request(loan_session)
+        .of_request(delivery_session)
         .map_err(Problem::of_write)
 }
 
@@ -482,18 +486,18 @@ async fn loan_session(
     tag = "queues",
     params(
         ("name" = String, Path, description = "Its name", example = "jobs"),
-        ("claim" = String, Path, description = "The loan", example = "0000000000001842.1845"),
+        ("claim" = String, Path, description = "The delivery", example = "0000000000001842.1845"),
     ),
     responses(
         (status = 204, description = "The message is removed"),
-        (status = 404, description = "`claim-not-found`: the loan has ended; the message was settled, or is available again"),
+        (status = 404, description = "`claim-not-found`: the delivery has ended; the message was settled, or is available again"),
     )
 )]
 pub(crate) async fn ack(
     State(rest): State<Rest>,
-    Call(caller, loan): Call<LoanPath>,
+    Call(caller, delivery): Call<DeliveryPath>,
 ) -> Result<Response, Problem> {
-    settle(&rest, caller, loan, Verdict::Done).await
+    settle(&rest, caller, delivery, Verdict::Done).await
 }
 
 /// Returns a message to the queue, for another delivery at once or after a delay.
@@ -504,34 +508,34 @@ pub(crate) async fn ack(
     tag = "queues",
     params(
         ("name" = String, Path, description = "Its name", example = "jobs"),
-        ("claim" = String, Path, description = "The loan", example = "0000000000001842.1845"),
+        ("claim" = String, Path, description = "The delivery", example = "0000000000001842.1845"),
     ),
     request_body = NackRequest,
     responses(
         (status = 204, description = "The message is in the queue again"),
-        (status = 404, description = "`claim-not-found`: the loan has ended; the message was settled, or is available again"),
+        (status = 404, description = "`claim-not-found`: the delivery has ended; the message was settled, or is available again"),
     )
 )]
 pub(crate) async fn nack(
     State(rest): State<Rest>,
-    Call(caller, loan): Call<LoanPath>,
+    Call(caller, delivery): Call<DeliveryPath>,
     Json(request): Json<NackRequest>,
 ) -> Result<Response, Problem> {
     let delay = delay_lease(&rest, request.delay)?;
-    settle(&rest, caller, loan, Verdict::Return { delay }).await
+    settle(&rest, caller, delivery, Verdict::Return { delay }).await
 }
 
 async fn settle(
     rest: &Rest,
     caller: Caller,
-    loan: LoanPath,
+    delivery: DeliveryPath,
     verdict: Verdict,
 ) -> Result<Response, Problem> {
-    let LoanPath {
+    let DeliveryPath {
         resource: queue,
         message,
         token,
-    } = loan;
+    } = delivery;
     let parts = Parts::of(&queue);
     let settle = Settle {
         message: parts.message(&message),
@@ -548,7 +552,7 @@ async fn settle(
         SettleOutcome::Settled => Ok(StatusCode::NO_CONTENT.into_response()),
         SettleOutcome::Lost => Err(Problem::new(
             Kind::ClaimNotFound,
-            format!("{}: there is no such loan of {message}", queue.name),
+            format!("{}: there is no such delivery of {message}", queue.name),
         )),
     }
 }

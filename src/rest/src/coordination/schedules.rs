@@ -11,7 +11,7 @@ use node::{Cron, CronError};
 use percent_encoding::percent_decode_str;
 use recipes::ResourceKind;
 use recipes::names::escape;
-use recipes::sync::{self, SetSchedule, Timetable};
+use recipes::sync::{self, ScheduleSpec, SetSchedule};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -34,7 +34,7 @@ const TIME_ZONE_DEFAULT: &str = "UTC";
 #[schema(example = json!({"cron": "0 3 * * *"}))]
 pub(crate) struct ScheduleRequest {
     /// Required: due times in the five fields of crontab(5): minute, hour, day of month, month, day
-    /// of week.
+    /// of week. `L`, `W`, `#`, `?` and names such as `@daily` work too.
     pub(crate) cron: Option<String>,
     /// IANA name of the time zone, such as `Europe/Berlin`. Default `UTC`.
     pub(crate) time_zone: Option<String>,
@@ -70,7 +70,7 @@ pub(crate) struct Schedule {
     /// Number of skipped messages, because the previous one was still in the queue or with a
     /// worker.
     pub(crate) skipped: u64,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -151,7 +151,7 @@ pub(crate) async fn set(
     let queue = queue.unwrap_or_else(|| schedule.name.clone());
     let queue =
         escape(&Resource::new(schedule.namespace.clone(), ResourceKind::Queues, &queue)?.name);
-    let timetable = Some(Timetable {
+    let spec = Some(ScheduleSpec {
         cron,
         time_zone,
         queue,
@@ -160,7 +160,7 @@ pub(crate) async fn set(
     });
     let set = SetSchedule {
         key: schedule.etcd_name().into(),
-        timetable,
+        spec,
     };
     let (revision, outcome) = rest
         .handle
@@ -237,7 +237,7 @@ pub(crate) async fn delete(
 ) -> Result<Response, Problem> {
     let set = SetSchedule {
         key: schedule.etcd_name().into(),
-        timetable: None,
+        spec: None,
     };
     rest.handle
         .run(caller.0, set)

@@ -46,7 +46,7 @@ pub(crate) struct Lock {
     /// Name of the lock for etcd clients: `etcdctl lock <etcd_prefix>`.
     #[schema(examples("/default/locks/nightly"))]
     pub(crate) etcd_prefix: String,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -96,16 +96,16 @@ pub(crate) async fn show(
     let prefix = resource.prefix();
     let page = Page::of(&mut query, &prefix)?;
     query.finish()?;
-    let Line {
+    let QueuePage {
         holder,
         waiters,
         has_more,
         claims,
         revision,
-    } = Line::read(&rest, &caller, &prefix, &page)
+    } = QueuePage::read(&rest, &caller, &prefix, &page)
         .await
         .map_err(|error| page.problem(error))?;
-    let life = match &holder {
+    let lifetime = match &holder {
         Some(kv) => expires_in(&rest, kv).await,
         None => None,
     };
@@ -116,7 +116,7 @@ pub(crate) async fn show(
         claims,
     )
     .await;
-    lock.holder = lock.holder.map(|holder| holder.with_life(life));
+    lock.holder = lock.holder.map(|holder| holder.with_lifetime(lifetime));
     let queue = queue_of(&rest, &caller, &resource, waiters.iter().collect()).await;
     let last = waiters[..queue.len()]
         .last()
@@ -177,18 +177,20 @@ impl Lock {
 
 impl Item for Lock {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
-        let line = at
+        let wait_queue = at
             .range(by_creation(&resource.prefix()).with_limit(1))
             .await?;
-        let Some(first) = line.kvs.first() else {
+        let Some(first) = wait_queue.kvs.first() else {
             return Ok(None);
         };
-        Ok(Some(Self::of(at, &resource, Some(first), line.count).await))
+        Ok(Some(
+            Self::of(at, &resource, Some(first), wait_queue.count).await,
+        ))
     }
 }
 
 /// A part of the queue of a lock.
-struct Line {
+struct QueuePage {
     holder: Option<KeyValue>,
     waiters: Vec<KeyValue>,
     has_more: bool,
@@ -197,14 +199,14 @@ struct Line {
     revision: Revision,
 }
 
-impl Line {
+impl QueuePage {
     async fn read(
         rest: &Rest,
         caller: &Identity,
         prefix: &Bytes,
         page: &Page,
     ) -> Result<Self, node::Error> {
-        let Some(place) = &page.from else {
+        let Some(cursor) = &page.from else {
             let read = rest
                 .handle
                 .range(caller, by_creation(prefix).with_limit(page.limit + 1))
@@ -220,21 +222,21 @@ impl Line {
                 revision: read.revision,
             });
         };
-        let at = by_creation(prefix).at(place.revision);
+        let at = by_creation(prefix).at(cursor.revision);
         let head = rest.handle.range(caller, at.clone().with_limit(1)).await?;
-        let min_create_revision = last_seen(place).next();
-        let rest_of_line = RangeRequest {
+        let min_create_revision = last_seen(cursor).next();
+        let rest_of_queue = RangeRequest {
             min_create_revision,
             ..at
         }
         .with_limit(page.limit);
-        let read = rest.handle.range(caller, rest_of_line).await?;
+        let read = rest.handle.range(caller, rest_of_queue).await?;
         Ok(Self {
             holder: head.kvs.into_iter().next(),
             waiters: read.kvs,
             has_more: read.more,
             claims: head.count,
-            revision: place.revision,
+            revision: cursor.revision,
         })
     }
 }
@@ -301,8 +303,8 @@ fn page_after(revision: Revision, prefix: &Bytes, last: Revision) -> PageToken {
 
 /// Create revision of the last claim of a page. A forged token leads to the first page or behind
 /// the last one.
-fn last_seen(place: &PageToken) -> Revision {
-    let last = place.after.clone().try_get_i64().unwrap_or(0);
+fn last_seen(cursor: &PageToken) -> Revision {
+    let last = cursor.after.clone().try_get_i64().unwrap_or(0);
     Revision::new(last.clamp(0, i64::MAX - 1))
 }
 
@@ -321,17 +323,17 @@ mod tests {
 
     #[test]
     fn a_page_begins_after_the_last_claim_of_the_previous_one() {
-        let place = |after: &'static [u8]| PageToken {
+        let cursor = |after: &'static [u8]| PageToken {
             revision: Revision::new(9),
             prefix: Bytes::new(),
             after: Bytes::from_static(after),
         };
         assert_eq!(
-            last_seen(&place(&[0, 0, 0, 0, 0, 0, 0, 7])),
+            last_seen(&cursor(&[0, 0, 0, 0, 0, 0, 0, 7])),
             Revision::new(7)
         );
-        assert_eq!(last_seen(&place(b"x")), Revision::ZERO);
-        assert_eq!(last_seen(&place(&[0xff; 8])), Revision::ZERO);
-        let _ = last_seen(&place(&[0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff])).next();
+        assert_eq!(last_seen(&cursor(b"x")), Revision::ZERO);
+        assert_eq!(last_seen(&cursor(&[0xff; 8])), Revision::ZERO);
+        let _ = last_seen(&cursor(&[0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff])).next();
     }
 }

@@ -31,7 +31,7 @@ pub(crate) struct LockSet {
     /// Number of claims, holding and waiting.
     #[schema(examples(1))]
     pub(crate) claims: i64,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use model::{Identity, Revision};
 use node::ClaimCounts;
-use recipes::{Place, ResourceKind, SemaphoreLimit, SetLimit, sharers};
+use recipes::{ClaimTarget, ResourceKind, SemaphoreLimit, SetLimit, sharers};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -56,7 +56,7 @@ pub(crate) struct SharedLock {
     /// etcd clients.
     #[schema(examples("/default/rw-locks/catalog"))]
     pub(crate) etcd_prefix: String,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -96,7 +96,7 @@ pub(crate) struct LimitState {
     /// Previous number of permits; absent if the semaphore had no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) previous: Option<u32>,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -223,7 +223,7 @@ impl SharedLock {
         resource: &Resource,
     ) -> Result<Option<(Self, Revision)>, node::Error> {
         let prefix = resource.prefix();
-        let (place, limit) = match resource.kind {
+        let (target, limit) = match resource.kind {
             ResourceKind::Semaphores => {
                 let limit = resource.record();
                 let Some(kv) = at.key(limit.clone()).await? else {
@@ -231,7 +231,7 @@ impl SharedLock {
                 };
                 let permits = SemaphoreLimit::read(&kv.value).limit;
                 (
-                    Place::Permits {
+                    ClaimTarget::Permits {
                         prefix,
                         limit,
                         permits: 1,
@@ -239,7 +239,7 @@ impl SharedLock {
                     Some(permits),
                 )
             }
-            _ => (Place::Writer { prefix }, None),
+            _ => (ClaimTarget::Writer { prefix }, None),
         };
         let ClaimCounts {
             counts,
@@ -250,7 +250,7 @@ impl SharedLock {
             .rest
             .handle
             .locks()
-            .count(at.caller, &place, at.revision)
+            .count(at.caller, &target, at.revision)
             .await?;
         let mode = if is_shared {
             Mode::Shared
@@ -300,7 +300,7 @@ pub(crate) async fn set_limit(
         .limit
         .ok_or_else(|| Problem::invalid("limit is missing: the number of permits"))?;
     let prefix = resource.prefix();
-    rest.check_lines(&caller, once(&prefix))?;
+    rest.check_wait_queues(&caller, once(&prefix))?;
     let set = SetLimit {
         prefix,
         key: resource.record(),

@@ -1,5 +1,5 @@
 //! Texts that follow from the rows in `recipes/src/resource_kind.rs`: the groups of operations in
-//! the description of the API, and the table in `docs/recipes.md`.
+//! the OpenAPI document, and the table in `docs/recipes.md`.
 
 use recipes::ResourceKind;
 use utoipa::openapi::OpenApi;
@@ -40,7 +40,7 @@ mod tests {
 
     use super::*;
     use crate::all_routes;
-    use crate::openapi::check_file;
+    use crate::openapi::tests::check_file;
 
     #[test]
     fn the_table_of_recipes_has_every_kind() {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::timestamp::Timestamp;
 
 /// The holder of a lock.
@@ -23,13 +23,13 @@ pub(crate) struct Holder {
     pub(crate) meta: Option<Value>,
     /// Its fencing token: the revision at which it made the claim.
     pub(crate) token: i64,
-    /// Start of its hold. May be absent after a restart of the answering member, and for an etcd
+    /// Start of its hold. May be absent after a restart of the responding member, and for an etcd
     /// client's claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) since: Option<Timestamp>,
     /// Time until its session expires without another keepalive. Not in lists and events.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) expires_in: Option<Span>,
+    pub(crate) expires_in: Option<ApiDuration>,
     /// Present and true when its session has expired. The lock then has no holder, and stays taken
     /// until the session's `lock_delay` is over.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -55,7 +55,7 @@ pub(crate) enum Mode {
     Shared,
 }
 
-/// A violation of the schema of items.
+/// A violation of the schema of items, or a mistake in a flag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub(crate) struct Violation {
     /// JSON Pointer into the object of items. Its first part is the item's key.

@@ -35,7 +35,7 @@ pub(crate) struct ProblemKind {
     /// Its meaning, and advice.
     pub(crate) text: &'static str,
     /// Whether the failure is temporary, so that a client may repeat the request automatically.
-    /// With status 429 only if the answer has a `retry_after`.
+    /// With status 429 only if the response has a `retry_after`.
     pub(crate) retryable: bool,
 }
 
@@ -52,7 +52,7 @@ impl From<Kind> for ProblemKind {
     }
 }
 
-/// Lists the kinds of problems that this API answers with.
+/// Lists the kinds of problems that this API responds with.
 #[utoipa::path(
     get,
     path = "/problems",
@@ -125,7 +125,7 @@ fn page(kind: Kind) -> String {
         };
     }
     let retry = match kind.status() {
-        StatusCode::TOO_MANY_REQUESTS => "If the answer has a Retry-After",
+        StatusCode::TOO_MANY_REQUESTS => "If the response has a Retry-After",
         _ if kind.is_retryable(true) => "Yes",
         _ => "No",
     };

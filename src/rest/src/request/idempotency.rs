@@ -1,4 +1,4 @@
-//! `Idempotency-Key`: a client without an answer repeats its request, and the request takes effect
+//! `Idempotency-Key`: a client without a response repeats its request, and the request takes effect
 //! only once.
 //!
 //! ```text
@@ -56,7 +56,7 @@ where
             .get::<OriginalUri>()
             .map_or(&parts.uri, |original| &original.0);
         let fingerprint = fingerprint(&parts.method, uri, &body);
-        let request = RequestKey::new(namespace.answers(), name, fingerprint);
+        let request = RequestKey::new(namespace.responses(), name, fingerprint);
         let rest = rest.for_request(request);
         let body = B::from_request(Request::from_parts(parts, Body::from(body)), &rest).await?;
         Ok(Self(rest, body))
@@ -124,8 +124,8 @@ fn fingerprint(method: &Method, uri: &Uri, body: &[u8]) -> [u8; 16] {
 #[expect(dead_code, reason = "only the description of the API needs it")]
 pub(crate) struct IdempotencyKey {
     /// Name of the request, preferably a UUID. For 24 hours, a repetition at any member changes
-    /// nothing and gets the first answer. For a claim with a new session, it gets the current state
-    /// of the claim
+    /// nothing and gets the first response. For a claim with a new session, it gets the current
+    /// state of the claim
     #[param(rename = "Idempotency-Key", required = false)]
     idempotency_key: String,
 }

@@ -31,7 +31,7 @@ use crate::locks::if_lock::IfLock;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
 use crate::request::call::Call;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::path::{NamespacePath, SessionPath};
 use crate::request::reply::reply;
@@ -54,13 +54,13 @@ pub(crate) struct Session {
     pub(crate) labels: BTreeMap<String, String>,
     /// Its lifetime.
     #[serde(flatten)]
-    pub(crate) life: Lifetime,
+    pub(crate) lifetime: Lifetime,
     /// Its lifetime after the end of its last event stream, if it depends on its streams.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) disconnect_grace: Option<Span>,
+    pub(crate) disconnect_grace: Option<ApiDuration>,
     /// Time for which its locks stay taken after it has expired, if they do.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) lock_delay: Option<Span>,
+    pub(crate) lock_delay: Option<ApiDuration>,
     /// History of the store. Fencing tokens are comparable only within one epoch.
     pub(crate) epoch: String,
     /// Id of its etcd lease, as a decimal number.
@@ -69,8 +69,8 @@ pub(crate) struct Session {
     /// Time until it expires without another keepalive, in whole seconds. In lists only with the
     /// parameter `ids`; absent if no leader answers.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) expires_in: Option<Span>,
-    /// Store revision of this answer.
+    pub(crate) expires_in: Option<ApiDuration>,
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
@@ -91,7 +91,7 @@ pub(crate) struct SessionState {
 pub(crate) struct KeepaliveRequest {
     /// New TTL, within the bounds for a new session. Without it the TTL stays as it is. Only the
     /// owner of the session and root can change it.
-    pub(crate) ttl: Option<Span>,
+    pub(crate) ttl: Option<ApiDuration>,
 }
 
 impl Session {
@@ -100,15 +100,15 @@ impl Session {
         rest: &Rest,
         id: SessionId,
         record: SessionRecord,
-        life: Lifetime,
+        lifetime: Lifetime,
         revision: Revision,
     ) -> Self {
-        let seconds = |seconds| Span::from(Duration::from_secs(seconds));
+        let seconds = |seconds| ApiDuration::from(Duration::from_secs(seconds));
         Self {
             id: id.to_string(),
             name: record.name,
             labels: record.labels,
-            life,
+            lifetime,
             disconnect_grace: record.disconnect_grace_s.map(seconds),
             lock_delay: record.lock_delay.map(|delay| seconds(delay.seconds.into())),
             epoch: rest.epoch().to_string(),
@@ -264,14 +264,14 @@ pub(crate) async fn show(
         .await;
     let kv = kv.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
     let revision = rest.handle.revision();
-    let life = Lifetime::of_key(&rest, &kv);
+    let lifetime = Lifetime::of_key(&rest, &kv);
     let (expires_in, claims) = tokio::join!(
         expires_in(&rest, &kv),
         claims_of(rest.latest(&caller), &namespace, id)
     );
     let session = Session {
         expires_in,
-        ..Session::of(&rest, id, SessionRecord::of(&kv), life, revision)
+        ..Session::of(&rest, id, SessionRecord::of(&kv), lifetime, revision)
     };
     let state = SessionState {
         session,

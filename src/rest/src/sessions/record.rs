@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{Identity, KeyValue, LeaseId};
-use node::LeaseLife;
+use node::LeaseLifetime;
 use recipes::{LockDelay, SESSION_BOUND};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::state::Rest;
 
 /// Longest name of a session, and longest value of a label, in bytes.
 pub(crate) const TEXT_BYTES_MAX: usize = 256;
 
 /// Longest wait for the leader, which has the remaining lifetimes.
-const LIFE_DEADLINE: Duration = Duration::from_secs(1);
+const LIFETIME_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Lifetime of a session, and the times for its keepalives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
@@ -26,14 +26,14 @@ const LIFE_DEADLINE: Duration = Duration::from_secs(1);
 pub(crate) struct Lifetime {
     /// Lifetime of the session without a keepalive.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) ttl: Option<Span>,
+    pub(crate) ttl: Option<ApiDuration>,
     /// Recommended interval of keepalives.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) keepalive_interval: Option<Span>,
+    pub(crate) keepalive_interval: Option<ApiDuration>,
     /// Time after which the client must consider the session lost, counted from the moment when it
-    /// *sent* its last answered keepalive.
+    /// *sent* its last acknowledged keepalive.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) client_deadline: Option<Span>,
+    pub(crate) client_deadline: Option<ApiDuration>,
 }
 
 /// The stored settings of a session.
@@ -68,7 +68,7 @@ impl SessionRecord {
 
     /// Parses a stored record. A foreign value is an empty record.
     pub(crate) fn read(value: &[u8]) -> Self {
-        // An answer can repeat the name for each of thousands of claims.
+        // A response can repeat the name for each of thousands of claims.
         let fits = |record: &Self| {
             record
                 .name
@@ -126,8 +126,8 @@ impl Lifetime {
 ///
 /// It waits for the leader, and thousands of requests can wait together. So call it before you copy
 /// a large value into a document.
-pub(crate) async fn expires_in(rest: &Rest, kv: &KeyValue) -> Option<Span> {
-    timeout(LIFE_DEADLINE, rest.handle.leases().life_of_key(kv))
+pub(crate) async fn expires_in(rest: &Rest, kv: &KeyValue) -> Option<ApiDuration> {
+    timeout(LIFETIME_DEADLINE, rest.handle.leases().lifetime_of_key(kv))
         .await
         .ok()?
         .ok()?
@@ -140,10 +140,10 @@ pub(crate) async fn lifetimes(
     rest: &Rest,
     caller: &Identity,
     leases: &[LeaseId],
-) -> Option<Vec<Option<LeaseLife>>> {
+) -> Option<Vec<Option<LeaseLifetime>>> {
     timeout(
-        LIFE_DEADLINE,
-        rest.handle.leases().lives_for(caller, leases),
+        LIFETIME_DEADLINE,
+        rest.handle.leases().lifetimes_for(caller, leases),
     )
     .await
     .ok()?
@@ -151,8 +151,8 @@ pub(crate) async fn lifetimes(
 }
 
 /// Remaining lifetime of a session.
-pub(crate) fn remaining(life: LeaseLife) -> Span {
-    Duration::from_secs(u64::try_from(life.remaining).unwrap_or(0)).into()
+pub(crate) fn remaining(lifetime: LeaseLifetime) -> ApiDuration {
+    Duration::from_secs(u64::try_from(lifetime.remaining).unwrap_or(0)).into()
 }
 
 #[cfg(test)]
@@ -161,9 +161,9 @@ mod tests {
 
     #[test]
     fn a_client_gives_up_before_the_server_does() {
-        let life = serde_json::to_value(Lifetime::of_ttl(10)).unwrap();
+        let lifetime = serde_json::to_value(Lifetime::of_ttl(10)).unwrap();
         assert_eq!(
-            life,
+            lifetime,
             serde_json::json!({"ttl": "10s", "keepalive_interval": "3.333s", "client_deadline": "6.666s"})
         );
     }

@@ -1,54 +1,55 @@
-//! Pages for browsers: the start page, the console, and the description of the API. The pages about
-//! problems are in `problem/pages.rs`.
+//! Pages for browsers: the landing page, the console, Swagger UI and the OpenAPI document. The
+//! pages about problems are in `problem/pages.rs`.
 //!
 //! All files are part of the binary, and a page contacts only the member. Links are relative, so
 //! that the pages also work behind a proxy that adds a path.
 
+mod compression;
+
+use std::sync::Arc;
+
 use api::{Secured, authority};
-use axum::Router;
+use axum::Extension;
 use axum::extract::Request;
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH, LOCATION,
-    REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
+    REFERRER_POLICY, VARY, X_CONTENT_TYPE_OPTIONS,
 };
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get};
+use bytes::Bytes;
+use node::block_in_place;
 use sha2::{Digest, Sha256};
+use tokio::sync::OnceCell;
+use utoipa_swagger_ui::Config;
 
+use crate::problem::pages as problem_pages;
+use crate::routes::{Router, Routes, routes};
 use crate::state::Rest;
 
 const LANDING: &str = include_str!("landing.html");
 
-/// The description of the API in two versions of OpenAPI. Tests in `openapi/` compare both with the
-/// handlers.
-const DESCRIPTIONS: [(&str, &str); 2] = [
-    (
-        "/openapi.json",
-        include_str!("../../../../openapi/openapi.json"),
-    ),
-    (
-        "/openapi-3.2.json",
-        include_str!("../../../../openapi/openapi-3.2.json"),
-    ),
-];
-
 macro_rules! files {
-    ($($path:literal),* $(,)?) => { [$((concat!("/console/", $path), include_str!(concat!("../../console/", $path)))),*] };
+    ($($path:literal),* $(,)?) => {
+        &[$((concat!("/console/", $path), include_str!(concat!("../../console/", $path)))),*]
+    };
 }
 
 /// The files of the console, with their paths.
-const FILES: [(&str, &str); 26] = files![
+const CONSOLE_FILES: &[(&str, &str)] = files![
     "style.css",
     "main.js",
     "api.js",
     "app.js",
     "attention.js",
+    "docs.css",
+    "docs.js",
     "dom.js",
     "palette.js",
-    "parts.js",
+    "components.js",
     "table.js",
-    "typing.js",
+    "editor.js",
     "views/access.js",
     "views/clients.js",
     "views/configuration.js",
@@ -60,44 +61,74 @@ const FILES: [(&str, &str); 26] = files![
     "views/overview.js",
     "views/publishing.js",
     "views/queues.js",
-    "views/reference.js",
     "views/releases.js",
     "views/rollout.js",
     "views/rules.js",
     "views/sessions.js",
 ];
 
+/// The files of Swagger UI that `docs.html` loads.
+const SWAGGER_UI_FILES: [&str; 2] = ["swagger-ui.css", "swagger-ui-bundle.js"];
+
 pub(crate) const HTML: &str = "text/html; charset=utf-8";
 
 /// The content security policy: a page may only contact the member that served it. Pages show data
 /// that other clients have stored. So the policy forbids inline scripts and framing.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
-                      base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \
+    frame-ancestors 'none'";
 
-/// The routes of all pages.
-pub(crate) fn routes() -> Router<Rest> {
-    let pages = Router::new()
-        .route("/", get(landing))
-        .route(
-            "/console",
-            file(HTML, include_str!("../../console/index.html")),
-        )
+/// The routes of all pages. `openapi` renders the OpenAPI document, at the first request for it.
+pub(crate) fn routes(openapi: fn() -> String) -> Routes {
+    let document = file("application/json", move || openapi().into());
+    Routes::default()
+        .routes(routes!(problem_pages::list => Everybody))
+        .routes(routes!(problem_pages::show => Everybody))
+        .with(|router| {
+            router
+                .route("/", get(landing))
+                .route("/openapi.json", document)
+                .merge(console())
+                .merge(docs())
+        })
+        .with(compression::compress)
+}
+
+fn console() -> Router {
+    let page = include_str!("../../console/index.html");
+    let mut router = Router::default()
+        .route("/console", file(HTML, move || page.into()))
         // Relative links of the page would not work with the slash.
-        .route("/console/", get(|| redirect_to("../console")))
-        .route("/docs", get(|| redirect_to("console#//reference")))
-        .route("/docs/", get(|| redirect_to("../console#//reference")));
-    let pages = FILES.into_iter().fold(pages, |pages, (path, text)| {
-        let is_style = path.ends_with(".css");
-        let media_type = if is_style {
-            "text/css; charset=utf-8"
-        } else {
-            "text/javascript; charset=utf-8"
-        };
-        pages.route(path, file(media_type, text))
-    });
-    DESCRIPTIONS.into_iter().fold(pages, |pages, (path, text)| {
-        pages.route(path, file("application/json", text))
-    })
+        .route("/console/", get(|| redirect_to("../console")));
+    for &(path, text) in CONSOLE_FILES {
+        router = router.route(path, file(media_type_of(path), move || text.into()));
+    }
+    router
+}
+
+fn docs() -> Router {
+    let mut router = Router::default()
+        .route("/docs", file(HTML, || include_str!("docs.html").into()))
+        .route("/docs/", get(|| redirect_to("../docs")));
+    for name in SWAGGER_UI_FILES {
+        let route = file(media_type_of(name), move || swagger_ui_file(name));
+        router = router.route(&format!("/docs/{name}"), route);
+    }
+    router
+}
+
+fn swagger_ui_file(name: &str) -> Bytes {
+    let file = utoipa_swagger_ui::serve(name, Arc::new(Config::default()));
+    Bytes::from_owner(file.ok().flatten().expect("Swagger UI has this file").bytes)
+}
+
+/// The media type of a style sheet or a script.
+fn media_type_of(path: &str) -> &'static str {
+    if path.ends_with(".css") {
+        "text/css; charset=utf-8"
+    } else {
+        "text/javascript; charset=utf-8"
+    }
 }
 
 /// The headers of every page.
@@ -111,18 +142,35 @@ pub(crate) const fn headers(media_type: &'static str) -> [(HeaderName, &'static 
     ]
 }
 
-/// Serves a file. The answer is 304 if the browser has it.
-fn file(media_type: &'static str, text: &'static str) -> MethodRouter<Rest> {
-    let tag = tag_of(text);
-    get(move |asked: HeaderMap| async move {
-        let known = asked.get(IF_NONE_MATCH).and_then(|tags| tags.to_str().ok());
-        let is_known = known.is_some_and(|tags| tags.contains(&tag));
-        let (status, text) = if is_known {
-            (StatusCode::NOT_MODIFIED, "")
-        } else {
-            (StatusCode::OK, text)
-        };
-        (status, headers(media_type), [(ETAG, tag)], text)
+/// Serves a file that never changes. The first request calls `load`, so an unused file costs no
+/// memory. The response is 304 if the browser has the file.
+fn file(
+    media_type: &'static str,
+    load: impl Fn() -> Bytes + Clone + Send + Sync + 'static,
+) -> MethodRouter<Rest> {
+    let loaded = Arc::new(OnceCell::new());
+    let cache = compression::Cache::default();
+    let load_with_tag = move || {
+        let content = load();
+        (tag_of(&content), content)
+    };
+    get(move |request: HeaderMap| async move {
+        let (tag, content) = loaded
+            .get_or_init(|| async { block_in_place(load_with_tag) })
+            .await;
+        // The tag is weak, because the compressed form has the same one.
+        let headers = (
+            headers(media_type),
+            [(ETAG, format!("W/{tag}"))],
+            [(VARY, "accept-encoding")],
+        );
+        let cached = request
+            .get(IF_NONE_MATCH)
+            .and_then(|tags| tags.to_str().ok());
+        if cached.is_some_and(|tags| tags.contains(tag.as_str())) {
+            return (StatusCode::NOT_MODIFIED, headers, ()).into_response();
+        }
+        (headers, Extension(cache), content.clone()).into_response()
     })
 }
 
@@ -140,7 +188,7 @@ async fn redirect_to(address: &'static str) -> impl IntoResponse {
     (StatusCode::SEE_OTHER, [(LOCATION, address)])
 }
 
-/// The start page. Its commands have the address that the browser used.
+/// The landing page. Its commands have the address that the browser used.
 async fn landing(request: Request) -> impl IntoResponse {
     let scheme = if request.extensions().get::<Secured>().is_some() {
         "https"
@@ -151,13 +199,13 @@ async fn landing(request: Request) -> impl IntoResponse {
         headers(HTML),
         LANDING.replace(
             "{origin}",
-            &format!("{scheme}://{}", shown(authority(&request))),
+            &format!("{scheme}://{}", sanitize(authority(&request))),
         ),
     )
 }
 
 /// The authority of a URL, if it cannot contain markup; otherwise a default.
-fn shown(authority: &str) -> &str {
+fn sanitize(authority: &str) -> &str {
     let is_plain = authority
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte));
@@ -180,7 +228,7 @@ mod tests {
             ("<b>", "localhost:2379"),
             ("", "localhost:2379"),
         ] {
-            assert_eq!(shown(authority), expected);
+            assert_eq!(sanitize(authority), expected);
         }
     }
 }

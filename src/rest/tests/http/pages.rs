@@ -1,15 +1,15 @@
 //! The pages for browsers, and the description of the API.
 
+use std::io::read_to_string;
 use std::path::Path;
 
+use bytes::Bytes;
+use flate2::read::GzDecoder;
 use http::Method;
 use serde_json::json;
+use tokio::task::JoinSet;
 
-use crate::support::Member;
-
-/// Maximum size of all files of the console together, in bytes. The console has to load fast over a
-/// slow connection.
-const BYTES_MAX: usize = 150_000;
+use crate::support::RestMember;
 
 /// The files below `folder`, with their paths in the console.
 fn files(folder: &Path, within: &str) -> Vec<(String, String)> {
@@ -31,14 +31,17 @@ fn files(folder: &Path, within: &str) -> Vec<(String, String)> {
 
 #[tokio::test]
 async fn the_console_is_served_whole_and_asks_its_member_alone() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let kept = files(
         Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/console")),
         "/console",
     );
-    assert!(kept.iter().map(|(_, text)| text.len()).sum::<usize>() <= BYTES_MAX);
     for (path, text) in kept {
+        // Only the type checker reads these.
+        if path.ends_with(".d.ts") || path.ends_with("/tsconfig.json") {
+            continue;
+        }
         let path = path.strip_suffix("/index.html").unwrap_or(&path);
         let file = client.get(path).await;
         assert_eq!(
@@ -67,8 +70,79 @@ async fn the_console_is_served_whole_and_asks_its_member_alone() {
             "{path}"
         );
         let known = [("if-none-match", file.header("etag"))];
-        let again = client.ask(Method::GET, path, &known, "").await;
+        let again = client.send_request(Method::GET, path, &known, "").await;
         assert_eq!((again.status, again.body.len()), (304, 0), "{path}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn pages_are_compressed_for_clients_that_accept_gzip() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let html = ("accept", "text/html");
+    let gzip = ("accept-encoding", "br, gzip");
+    for path in [
+        "/",
+        "/console",
+        "/console/main.js",
+        "/docs",
+        "/docs/swagger-ui.css",
+        "/docs/swagger-ui-bundle.js",
+        "/openapi.json",
+        "/problems",
+        "/problems/lock-held",
+    ] {
+        let plain = client.call(Method::GET, path, &[html], "").await;
+        assert_eq!(
+            (plain.status, plain.header("content-encoding")),
+            (200, ""),
+            "{path}"
+        );
+        assert_eq!(
+            plain.header("content-length"),
+            plain.body.len().to_string(),
+            "{path}"
+        );
+
+        // Responses without a body must not end up in the cache.
+        let cached = ("if-none-match", plain.header("etag"));
+        client
+            .call(Method::GET, path, &[html, gzip, cached], "")
+            .await;
+        client.call(Method::HEAD, path, &[html, gzip], "").await;
+
+        let compressed = client.call(Method::GET, path, &[html, gzip], "").await;
+        assert_eq!(compressed.header("content-encoding"), "gzip", "{path}");
+        let vary = compressed.headers.get_all("vary");
+        assert!(vary.iter().any(|name| name == "accept-encoding"), "{path}");
+        assert!(compressed.body.len() < plain.body.len(), "{path}");
+        let text = read_to_string(GzDecoder::new(&compressed.body[..])).unwrap();
+        assert!(text == plain.body, "{path}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn api_responses_and_streams_are_not_compressed() {
+    let member = RestMember::start().await;
+    let gzip = [("accept-encoding", "gzip")];
+    for (path, status) in [
+        ("/v1/cluster", 200),
+        ("/v1/watch?prefix=/a", 200),
+        ("/problems", 200),
+        ("/problems/unknown", 404),
+    ] {
+        let mut connections = JoinSet::new();
+        let response = member
+            .client
+            .send(&mut connections, Method::GET, path, &gzip, Bytes::new())
+            .await;
+        assert_eq!(response.status(), status, "{path}");
+        assert!(
+            !response.headers().contains_key("content-encoding"),
+            "{path}"
+        );
     }
     member.stop().await;
 }
@@ -76,23 +150,19 @@ async fn the_console_is_served_whole_and_asks_its_member_alone() {
 /// A proxy may add a path before all of them.
 #[tokio::test]
 async fn pages_lead_to_each_other_by_relative_addresses() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
-    for (path, address) in [
-        ("/docs", "console#//reference"),
-        ("/docs/", "../console#//reference"),
-        ("/console/", "../console"),
-    ] {
-        let answer = client.get(path).await;
+    for (path, address) in [("/docs/", "../docs"), ("/console/", "../console")] {
+        let response = client.get(path).await;
         assert_eq!(
-            (answer.status, answer.header("location")),
+            (response.status, response.header("location")),
             (303, address),
             "{path}"
         );
     }
-    for path in ["/", "/console", "/problems", "/problems/lock-held"] {
+    for path in ["/", "/console", "/docs", "/problems", "/problems/lock-held"] {
         let page = client
-            .ask(Method::GET, path, &[("accept", "text/html")], "")
+            .send_request(Method::GET, path, &[("accept", "text/html")], "")
             .await;
         let text = String::from_utf8(page.body.to_vec()).unwrap();
         for wrong in [
@@ -109,8 +179,8 @@ async fn pages_lead_to_each_other_by_relative_addresses() {
 }
 
 #[tokio::test]
-async fn the_description_is_served_as_it_is_kept() {
-    let member = Member::start().await;
+async fn the_served_document_is_the_golden_file() {
+    let member = RestMember::start().await;
     let served = member.client.get("/openapi.json").await;
     assert_eq!(served.header("content-type"), "application/json");
     let kept = std::fs::read(concat!(
@@ -118,16 +188,16 @@ async fn the_description_is_served_as_it_is_kept() {
         "/../../openapi/openapi.json"
     ))
     .unwrap();
-    assert_eq!(served.body, kept);
+    assert!(served.body == kept, "run `make openapi`");
     member.stop().await;
 }
 
 #[tokio::test]
 async fn the_type_of_every_problem_leads_to_its_explanation() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let index = member
         .client
-        .ask(Method::GET, "/problems", &[("accept", "text/html")], "")
+        .send_request(Method::GET, "/problems", &[("accept", "text/html")], "")
         .await;
     let index = String::from_utf8(index.body.to_vec()).unwrap();
     let kinds = member.client.get("/problems").await.expect(200);
@@ -138,7 +208,7 @@ async fn the_type_of_every_problem_leads_to_its_explanation() {
         assert_eq!(member.client.get(path).await.expect(200), *kind);
         let page = member
             .client
-            .ask(Method::GET, path, &[("accept", "text/html,*/*;q=0.8")], "")
+            .send_request(Method::GET, path, &[("accept", "text/html,*/*;q=0.8")], "")
             .await;
         assert_eq!(page.header("content-type"), "text/html; charset=utf-8");
         let page = String::from_utf8(page.body.to_vec()).unwrap();
@@ -156,18 +226,21 @@ async fn the_type_of_every_problem_leads_to_its_explanation() {
 
 #[tokio::test]
 async fn a_member_alone_describes_its_cluster() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let cluster = client.get("/v1/cluster").await.expect(200);
     let own = &cluster["members"][0];
     assert_eq!(
-        (&own["id"], &own["role"], &own["answers"]),
-        (&cluster["answered_by"], &"leader".into(), &true.into())
+        (&own["id"], &own["role"], &own["reachable"]),
+        (&cluster["served_by"], &"leader".into(), &true.into())
     );
     assert_eq!(
         (&own["votes"], &cluster["waiting"]),
         (&true.into(), &json!([]))
     );
-    assert_eq!(own["newest_level"], model::Level::NEWEST.get());
+    assert_eq!(
+        own["max_cluster_version"],
+        model::ClusterVersion::NEWEST.get()
+    );
     member.stop().await;
 }

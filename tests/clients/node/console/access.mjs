@@ -1,5 +1,6 @@
 // Tests of the console with authentication. `turnOn` enables it.
 import assert from "node:assert/strict";
+import { authorize, execute, fillInClaim } from "./docs.mjs";
 import { member, send, signIn } from "./members.mjs";
 
 const dialog = (page) => page.getByRole("dialog");
@@ -36,6 +37,18 @@ async function enter(page, password) {
 }
 
 export const checks = {
+  "/docs takes a lock only after Authorize": async (page, space) => {
+    await page.goto(`${member}/docs`);
+    await fillInClaim(page, space);
+    assert.equal(await execute(page), 401);
+    assert.equal((await space.send("GET", "/locks/backup")).state, "free");
+
+    const { token } = await send("POST", "/v3/auth/authenticate", root);
+    await authorize(page, token);
+    assert.equal(await execute(page), 201);
+    assert.equal((await space.send("GET", "/locks/backup")).state, "held");
+  },
+
   "a wrong password is refused in the dialog, the right one opens the page":
     async (page, space) => {
       await space.claim("orders", await space.session("billing-7"));
@@ -72,8 +85,8 @@ export const checks = {
     await space.open(page, "locks");
     await page.locator(".row", { hasText: "orders" }).waitFor();
     const refused = page.waitForResponse(
-      (answer) =>
-        answer.url().includes("kind=locks") && answer.status() === 401,
+      (response) =>
+        response.url().includes("kind=locks") && response.status() === 401,
     );
     await enable();
     await refused;

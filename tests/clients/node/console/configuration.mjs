@@ -200,4 +200,16 @@ export const checks = {
     await details(page).getByRole("button", { name: "Evaluate" }).click();
     await details(page).getByText("false off").waitFor();
   },
+
+  "a plain boolean is a flag, and stays a boolean": async (page, space) => {
+    await release(space, { dark: true });
+    await space.open(page, "flags");
+    await page.locator(".row", { hasText: "dark" }).getByRole("link").click();
+    await details(page)
+      .getByRole("button", { name: "Turn off for everyone…" })
+      .click();
+    await dialog(page).getByRole("button", { name: "Turn off" }).click();
+    await details(page).getByText("off for everyone.").waitFor();
+    assert.deepEqual(await live(space), { dark: false });
+  },
 };

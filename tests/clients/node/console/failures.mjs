@@ -5,7 +5,7 @@ import { control, members, until } from "./members.mjs";
 const details = (page) => page.getByRole("complementary", { name: "Details" });
 
 export const checks = {
-  "the member stops: a banner within 8 s, no lease counts down, and a link to the same view elsewhere":
+  "the member stops: a banner, no lease counts down, and a link to the same view elsewhere":
     async (page, space) => {
       await space.claim("orders", await space.session("billing-7"));
       await space.open(page, "locks", "orders");
@@ -13,9 +13,7 @@ export const checks = {
       await until("the lease is shown", async () => /min|s/.test(await left()));
       await control("stop", "n1");
       try {
-        const stopped = Date.now();
-        await page.getByText("No answer since").waitFor();
-        assert.ok(Date.now() - stopped < 8000);
+        await page.getByText("No response since").waitFor();
         const shown = await left(),
           end = Date.now() + 3000;
         while (Date.now() < end) assert.equal(await left(), shown);

@@ -5,6 +5,7 @@
 import { checks as access, turnOn } from "./access.mjs";
 import { browse, start } from "./browser.mjs";
 import { checks as configuration } from "./configuration.mjs";
+import { checks as docs } from "./docs.mjs";
 import { checks as failures } from "./failures.mjs";
 import { checks as keys } from "./keys.mjs";
 import { checks as locks } from "./locks.mjs";
@@ -58,7 +59,8 @@ async function run(checks, provokes = provoked) {
 }
 
 try {
-  for (const checks of [locks, configuration, keys, views]) await run(checks);
+  for (const checks of [locks, configuration, keys, views, docs])
+    await run(checks);
   await run(failures, [...provoked, ...lost]);
   if (chosen(access).length) await turnOn();
   // The etcd API refuses a wrong password, and a request without a user,

@@ -54,7 +54,7 @@ export function space(name) {
       (await inside("POST", "/sessions", { ttl: "10m", name })).id,
     claim: (lock, session, more) =>
       inside("PUT", `/locks/${encodeURIComponent(lock)}/claims/${session}`, {
-        keep_place: true,
+        keep_position: true,
         ...more,
       }),
     open: (page, view, ...parts) =>

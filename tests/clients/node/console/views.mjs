@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import http from "node:http";
 import { audit, fits } from "./browser.mjs";
+import { execute, fillInClaim } from "./docs.mjs";
 import { member, origins, send } from "./members.mjs";
 
 const details = (page) => page.getByRole("complementary", { name: "Details" });
@@ -64,7 +65,6 @@ async function furnish(space) {
     ["flags", "shop", "prod", "flag"],
     ["keys", folder, `${folder}greeting`],
     ["access"],
-    ["reference", "createLockClaim"],
   ];
 }
 
@@ -83,9 +83,9 @@ async function proxy(path) {
     const passed = http.request(
       member + url.slice(path.length),
       { method, headers },
-      (answer) => {
-        response.writeHead(answer.statusCode, answer.headers);
-        answer.pipe(response);
+      (upstream) => {
+        response.writeHead(upstream.statusCode, upstream.headers);
+        upstream.pipe(response);
       },
     );
     response.on("close", () => passed.destroy());
@@ -120,7 +120,8 @@ export const checks = {
       await page.goto(`${address}/console#/${space.name}/locks/orders`);
       await details(page).getByText("Held by billing-7").waitFor();
       await page.goto(`${address}/docs`);
-      await page.getByRole("heading", { name: "API", exact: true }).waitFor();
+      await fillInClaim(page, space);
+      assert.equal(await execute(page), 201);
       await page.goto(`${address}/problems`);
       await page.getByRole("link", { name: "The lock is held" }).click();
       await page.getByText("409").waitFor();
@@ -128,30 +129,6 @@ export const checks = {
       close();
     }
   },
-
-  "a lock is taken and released in the API view, which shows every operation":
-    async (page, space) => {
-      const { paths } = await send("GET", "/openapi.json");
-      const verbs = ["get", "put", "post", "patch", "delete"];
-      const count = Object.values(paths).flatMap((path) =>
-        Object.keys(path).filter((verb) => verbs.includes(verb)),
-      ).length;
-      await page.goto(`${member}/docs`);
-      await page.getByText(String(count), { exact: true }).waitFor();
-      await space.open(page, "reference", "createLockClaim");
-      await details(page).getByRole("button", { name: "Run in" }).click();
-      await details(page)
-        .locator("output", { hasText: '"state": "held"' })
-        .waitFor();
-      assert.equal((await space.send("GET", "/locks/backup")).state, "held");
-      await page.evaluate((address) => {
-        location.hash = address;
-      }, `#/${space.name}/reference/releaseLock`);
-      await details(page).getByText("DELETE /locks/").waitFor();
-      await details(page).getByRole("button", { name: "Run in" }).click();
-      await details(page).locator("output", { hasText: "Done" }).waitFor();
-      assert.equal((await space.send("GET", "/locks/backup")).state, "free");
-    },
 
   "an event source opens a stream with a ticket": async (page, space) => {
     await space.claim("orders", await space.session("billing-7"));

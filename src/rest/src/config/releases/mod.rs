@@ -72,7 +72,7 @@ pub(crate) struct ReleaseDocument {
     /// With `view=full`: the items with their metadata.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) items: Option<BTreeMap<String, ItemDocument>>,
-    /// Store revision of this answer.
+    /// Store revision of this response.
     pub(crate) revision: i64,
 }
 

@@ -5,13 +5,13 @@ import {
   code,
   command,
   drawSoon,
+  errorDetails,
+  errorText,
   here,
   href,
   memo,
   page,
-  reason,
-  refusal,
-  set,
+  setParams,
 } from "./app.js";
 import { isSilent, live, now } from "./api.js";
 import { h, link, quiet } from "./dom.js";
@@ -22,59 +22,99 @@ export * from "./table.js";
 
 // ---- Times and amounts
 
-export const seconds = (duration) => parseFloat(duration);
+/** @param {string | number} duration */
+export const seconds = (duration) => parseFloat(String(duration));
 
+/** @type {[string, number][]} */
 const units = [
   ["d", 86400],
   ["h", 3600],
   ["min", 60],
   ["s", 1],
 ];
-export function span(ms) {
+
+/** @param {number} ms */
+export function formatMs(ms) {
   const length = Math.max(0, Math.round(ms / 1000));
   const at = units.findIndex(([, size]) => length >= size);
   if (at < 0) return "0 s";
-  const [name, size] = units[at],
-    next = units[at + 1];
+  const [name, size] = units[at];
+  const next = units[at + 1];
   const rest =
     next && at < 2 && length < size * 10
       ? Math.floor((length % size) / next[1])
       : 0;
   return `${Math.floor(length / size)} ${name}${rest ? ` ${rest} ${next[0]}` : ""}`;
 }
-export const lasting = (duration) => span(seconds(duration) * 1000);
+
+/** @param {string | number} duration */
+export const formatDuration = (duration) => formatMs(seconds(duration) * 1000);
+
+/**
+ * @param {string} at
+ * @param {string} [after]
+ */
 const time = (at, after) =>
   h(
     "time",
     { datetime: at, title: new Date(at).toLocaleString() },
-    span(now() - new Date(at)),
+    formatMs(now() - Date.parse(at)),
     after,
   );
+
+/**
+ * @param {string} at
+ * @param {string} [before]
+ */
 export const since = (at, before) => at && [before, time(at)];
+
+/** @param {string} at */
 export const ago = (at) => at && time(at, " ago");
+
+/** @param {string | number} at */
 export const clock = (at) => new Date(at).toLocaleTimeString("en-GB");
+
+/** @param {string | number} number */
 export const count = (number) => Number(number).toLocaleString("en");
-export const many = (number, one, more = `${one}s`) =>
-  `${count(number)} ${number === 1 ? one : more}`;
+
+/**
+ * @param {number} number
+ * @param {string} singular
+ * @param {string} more
+ */
+export const plural = (number, singular, more = `${singular}s`) =>
+  `${count(number)} ${number === 1 ? singular : more}`;
+
+/** @param {number} number */
 export function bytes(number) {
-  const at = Math.min(4, Math.floor(Math.log2(number || 1) / 10)),
-    size = number / 1024 ** at;
+  const at = Math.min(4, Math.floor(Math.log2(number || 1) / 10));
+  const size = number / 1024 ** at;
   return `${size.toFixed(at && size < 10 ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB"][at]}`;
 }
+
+/** @param {Json} value */
 const plain = (value) =>
   typeof value === "object" ? JSON.stringify(value) : value;
+
+/** @param {Json} about */
 export const meta = (about) =>
   Object.entries(about ?? {})
     .map(([name, value]) => `${name}: ${plain(value)}`)
     .join(", ");
 
-// Formats JSON for people: a short list or object stays on one line.
+/**
+ * Formats JSON for people: a short list or object stays on one line.
+ * @param {Json} value
+ */
 export const pretty = (value) =>
   JSON.stringify(value, null, 2).replace(/[[{]\n[^[\]{}]{1,50}[\]}]/g, (part) =>
     part.replace(/\s*\n\s*/g, " "),
   );
 
-// Dims the folders in a name, because its last part identifies it.
+/**
+ * Dims the folders in a name, because its last part identifies it.
+ * @param {string} text
+ */
 export function name(text) {
   const at = text.lastIndexOf("/") + 1;
   return h(
@@ -85,25 +125,36 @@ export function name(text) {
   );
 }
 
-// The name of a kind of resource.
+/**
+ * The name of a kind of resource.
+ * @type {Strings}
+ */
 const names = {
   kv: "Key",
   configs: "Configuration",
   "rw-locks": "Read-write lock",
 };
-export const called = (kind) =>
+
+/** @param {string} kind */
+export const kindName = (kind) =>
   names[kind] ??
   (kind[0].toUpperCase() + kind.slice(1))
     .replace(/(?<=ch)es$|s$/, "")
     .replace("-", " ");
 
-// The name of a session, or its id if it has none.
-export const person = ({ name, session }) => name ?? h("code", session);
-export const participant = (row) =>
-  link(href("sessions", [row.session]), person(row));
+/**
+ * The name of a session, or its id if it has none.
+ * @param {{ name?: string, session?: string }} owner
+ */
+export const sessionName = ({ name, session }) => name ?? h("code", session);
+
+/** @param {{ name?: string, session?: string }} row */
+export const sessionLink = (row) =>
+  link(href("sessions", [row.session]), sessionName(row));
 
 // ---- Drawings
 
+/** @type {Strings} */
 const paths = {
   overview: "M2 12a6 6 0 0 1 12 0M8 12l2.5-3.5",
   locks: "M5 7.5V5.2a3 3 0 0 1 6 0v2.3M3.5 7.5h9v6h-9z",
@@ -121,6 +172,8 @@ const paths = {
   close: "m4 4 8 8M12 4l-8 8",
   more: "M6 3.5 10.5 8 6 12.5",
 };
+
+/** @param {string} id */
 export const icon = (id) =>
   h(
     "svg.icon",
@@ -128,16 +181,21 @@ export const icon = (id) =>
     h("path", { d: paths[id] }),
   );
 
-// The members as seats of an assembly: present, leading or missing. The logo
-// shows the health of the cluster.
+/**
+ * The members as seats of an assembly: present, leading or missing. The logo
+ * shows the health of the cluster.
+ * @param {Api["Member"][]} members
+ * @param {number} size
+ */
 export function seats(members, size = 20) {
+  /** @type {Api["Member"][]} */
   const all = members
     ? order(members, ({ name }) => name)
     : Array(3).fill({ role: "learner" });
-  const isLarge = size > 40,
-    isAlone = all.length === 1,
-    radius = isAlone ? 0 : 40,
-    dot = isAlone ? 26 : Math.min(16, 62 / all.length + 1);
+  const isLarge = size > 40;
+  const isAlone = all.length === 1;
+  const radius = isAlone ? 0 : 40;
+  const dot = isAlone ? 26 : Math.min(16, 62 / all.length + 1);
   return h(
     "svg.seats",
     {
@@ -158,7 +216,7 @@ export function seats(members, size = 20) {
         58 - radius * Math.sin(angle),
       ];
       const kind =
-        member.answers === false
+        member.reachable === false
           ? "away"
           : ["learner", "spare"].includes(member.role)
             ? "learner"
@@ -181,28 +239,37 @@ export function seats(members, size = 20) {
   );
 }
 
-export function spark(values, at, kind) {
-  const tall = 44,
-    top = Math.max(...values) || 1,
-    step = 300 / (values.length - 1);
+/**
+ * @param {number[]} values
+ * @param {number} at
+ * @param {string} [kind]
+ */
+export function sparkline(values, at, kind) {
+  const height = 44;
+  const top = Math.max(...values) || 1;
+  const step = 300 / (values.length - 1);
   const points = values.map(
     (value, index) =>
-      `${(index * step).toFixed(1)} ${(tall - 2 - (value / top) * (tall - 6)).toFixed(1)}`,
+      `${(index * step).toFixed(1)} ${(height - 2 - (value / top) * (height - 6)).toFixed(1)}`,
   );
   return h(
     "svg.spark",
     {
       class: kind,
-      viewBox: `0 0 300 ${tall}`,
+      viewBox: `0 0 300 ${height}`,
       preserveAspectRatio: "none",
       "aria-hidden": "true",
     },
-    h("path.area", { d: `M0 ${tall}L${points.join("L")}L300 ${tall}z` }),
+    h("path.area", { d: `M0 ${height}L${points.join("L")}L300 ${height}z` }),
     h("path", { d: `M${points.join("L")}` }),
-    at !== undefined && h("path.at", { d: `M${at * step} 0V${tall}` }),
+    at !== undefined && h("path.at", { d: `M${at * step} 0V${height}` }),
   );
 }
 
+/**
+ * @param {number} share
+ * @param {string} [kind]
+ */
 export function bar(share, kind) {
   return h(
     "span.bar",
@@ -210,52 +277,61 @@ export function bar(share, kind) {
     h("i", { style: { width: `${Math.min(100, Math.max(0, share * 100))}%` } }),
   );
 }
+
+/**
+ * @param {string} text
+ * @param {string} [kind]
+ */
 export const tag = (text, kind) => h("span.tag", { class: kind }, text);
 
 // ---- Leases. One request covers all sessions on the screen.
 
-const IDS_MAX = 100,
-  LEASES_MS = 4000;
-const asked = new Set();
+const IDS_MAX = 100;
+const LEASES_MS = 4000;
+const visibleSessions = new Set();
+
+/** @type {Map<string, { ttl?: number, left?: number, at?: number }>} */
 let leases = new Map();
-export function askLeases() {
-  const ids = [...asked].sort().slice(0, IDS_MAX);
-  asked.clear();
+export function pollLeases() {
+  const ids = [...visibleSessions].sort().slice(0, IDS_MAX);
+  visibleSessions.clear();
   if (!ids.length) return;
+  /** @type {ListSource<Api["Session"]>} */
   const source = live(api(`sessions?ids=${ids.join(",")}`), LEASES_MS);
   if (!source.value || source.at === source.seen) return;
   source.seen = source.at;
-  const found = source.value.items.map((item) => [
-    item.id,
-    { ttl: seconds(item.ttl), left: seconds(item.expires_in), at: source.at },
-  ]);
-  leases = new Map([
-    ...[...leases].filter(([id]) => !ids.includes(id)).slice(-IDS_MAX),
-    ...ids.map((id) => [id, {}]),
-    ...found,
-  ]);
+  leases = new Map(
+    [...leases].filter(([id]) => !ids.includes(id)).slice(-IDS_MAX),
+  );
+  for (const id of ids) leases.set(id, {});
+  for (const { id, ttl, expires_in: left } of source.value.items) {
+    leases.set(id, { ttl: seconds(ttl), left: seconds(left), at: source.at });
+  }
   drawSoon();
 }
 
+/** @param {string} session */
 export function timeLeft(session) {
-  asked.add(session);
+  visibleSessions.add(session);
   const lease = leases.get(session);
   if (isNaN(lease?.left)) return quiet(lease ? "–" : "…");
-  const left = lease.left - (now() - lease.at) / 1000,
-    isLate = left < lease.ttl / 3;
-  const title = `Expires in ${lasting(left)} unless renewed. TTL ${lasting(lease.ttl)}.`;
+  const left = lease.left - (now() - lease.at) / 1000;
+  const isLate = left < lease.ttl / 3;
+  const title = `Expires in ${formatDuration(left)} unless renewed. TTL ${formatDuration(lease.ttl)}.`;
   return h(
     "span.left",
     { class: isLate && "warn", title },
     bar(left / lease.ttl, isLate && "warn"),
-    lasting(left),
+    formatDuration(left),
   );
 }
 
 // ---- Headers and empty states
 
+/** @param {string} placeholder */
 export function search(placeholder) {
-  const oninput = (event) => set({ q: event.target.value });
+  /** @param {EventOf<Event, HTMLInputElement>} event */
+  const oninput = (event) => setParams({ q: event.target.value });
   return h(
     "label.search",
     icon("search"),
@@ -270,9 +346,14 @@ export function search(placeholder) {
   );
 }
 
+/**
+ * @param {Child} title
+ * @param {...Child} more
+ */
 export const head = (title, ...more) =>
   h("header.head", h("h1", title), h("span.where", page.ns), more);
 
+/** @param {...string} texts */
 export const matches = (...texts) => {
   const words = (page.params.q ?? "")
     .toLowerCase()
@@ -283,8 +364,12 @@ export const matches = (...texts) => {
   );
 };
 
-// The placeholder for a list that is loading, refused or empty.
-export function missing(source, empty) {
+/**
+ * The placeholder for a list that is loading, refused or empty.
+ * @param {Source} source
+ * @param {Child} [empty]
+ */
+export function listPlaceholder(source, empty) {
   const { value, error } = source;
   if (value) return h("div.empty", empty);
   if (!error || error.status === 401)
@@ -297,23 +382,33 @@ export function missing(source, empty) {
         ? "No access"
         : (error.title ?? "The request was refused"),
     ),
-    refusal(error, "see this"),
+    errorDetails(error, "see this"),
   );
 }
 
-// The items whose `words` match the filter. Items without words are left out.
-export const found = (id, items, words) =>
+/**
+ * The items whose `words` match the filter. Items without words are left out.
+ * @template T
+ * @param {string} id
+ * @param {T[]} items
+ * @param {(item: T) => string[]} words
+ */
+export const filtered = (id, items, words) =>
   memo(`found ${id}`, [items], () =>
     items.filter((item) => words(item) && matches(...words(item))),
   );
 
-// A view with a list: title and filter, `tools` beside them, `above` the table,
-// and `empty` as its placeholder.
+/**
+ * A view with a list: title and filter, `tools` beside them, `above` the table,
+ * and `empty` as its placeholder.
+ * @template T
+ * @param {Listing<T>} listing
+ */
 export function listing({
   title,
   source,
   words,
-  rows = found(title, source.items, words),
+  rows = filtered(title, source.items, words),
   filter,
   tools,
   above,
@@ -321,8 +416,9 @@ export function listing({
   key = (row) => row.id ?? row.name,
   ...rest
 }) {
-  const { value, error } = source,
-    address = (row) => here({}, [key(row)]);
+  const { value, error } = source;
+  /** @param {T} row */
+  const url = (row) => here({}, [key(row)]);
   return h(
     "section.list",
     { key: title },
@@ -340,7 +436,7 @@ export function listing({
       h(
         "p.note.warn",
         { role: "status" },
-        `As of ${clock(source.at)}. ${reason(error)}`,
+        `As of ${clock(source.at)}. ${errorText(error)}`,
       ),
     value?.next_page_token &&
       h(
@@ -352,22 +448,42 @@ export function listing({
       rows,
       selected: page.parts[0],
       key,
-      address,
+      url,
       ...rest,
     }),
   );
 }
+
+/**
+ * @template T
+ * @param {Source} source
+ * @param {Child} empty
+ * @param {Table<T>} options
+ */
 export const tableOf = (source, empty, options) =>
   options.rows.length
     ? table(options)
-    : missing(source, page.params.q ? "Nothing matches the filter." : empty);
-export const teach = (what, text, ...request) => [
+    : listPlaceholder(
+        source,
+        page.params.q ? "Nothing matches the filter." : empty,
+      );
+
+/**
+ * @param {string} what
+ * @param {string} text
+ * @param {ApiCall} request
+ */
+export const emptyState = (what, text, ...request) => [
   h("h2", `No ${what} in ${page.ns}`),
   h("p", text),
   code(command(...request)),
 ];
 
-// Details appear beside the list, or replace it on a phone.
+/**
+ * Details appear beside the list, or replace it on a phone.
+ * @param {Child} title
+ * @param {...Child} content
+ */
 export const panel = (title, ...content) =>
   h(
     "aside.panel",
@@ -384,21 +500,29 @@ export const panel = (title, ...content) =>
     content,
   );
 
-// The placeholder for details that are loading, refused or gone.
-export const absent = (title, { error }, gone) =>
+/**
+ * The placeholder for details that are loading, refused or gone.
+ * @param {Child} title
+ * @param {Source} source
+ * @param {string} [gone]
+ */
+export const panelPlaceholder = (title, { error }, gone) =>
   panel(
     title,
     h(
       "p",
       (error?.status === 404 && gone) ||
         (error && error.status !== 401
-          ? reason(error, "see this")
+          ? errorText(error, "see this")
           : "Loading…"),
     ),
   );
 
-// A list of terms and values. It leaves out unknown values.
-export const facts = (known) =>
+/**
+ * A list of terms and values. It leaves out unknown values.
+ * @param {Record<string, Child>} known
+ */
+export const definitions = (known) =>
   h(
     "dl",
     Object.entries(known)

@@ -1,0 +1,222 @@
+// Types for the JSDoc comments of the console. Browsers never load this file.
+
+/** The schemas of the REST API. `tests/lint-web.sh` generates their file. */
+type Api = import("./openapi.js").components["schemas"];
+type Problem = Error & Partial<Omit<Api["Problem"], "cause">>;
+
+/** JSON without a schema: stored values, and responses of the etcd gateway. */
+type Json = any;
+type Strings = Record<string, string>;
+
+declare function SwaggerUIBundle(options: object): unknown;
+
+// ---- Requests
+
+interface RequestOptions {
+    body?: Json;
+    headers?: Strings;
+    signal?: AbortSignal;
+}
+
+type ApiCall = [method: string, path: string, body?: Json, headers?: Strings];
+
+/** The last response for a path, which a poll or a stream keeps current. */
+interface Source<T extends Record<string, Json> = Json> {
+    path: string;
+    value?: T;
+    items: T["items"];
+    error?: Problem;
+    /** The member's time when `value` arrived. */
+    at?: number;
+    intervalMs?: number;
+    /** The last frame that used this source. */
+    frame?: number;
+    stop?: AbortController;
+    streams?: boolean;
+    cursor?: string;
+    /** The `at` of the last value whose leases were recorded. */
+    seen?: number;
+}
+
+type ListSource<Item> = Source<{ items: Item[]; next_page_token?: string }>;
+
+// ---- The virtual DOM
+
+interface VNode {
+    tag: string;
+    props: Props;
+    children: (VNode | string)[];
+}
+
+type Child = VNode | string | number | boolean | Child[];
+type EventOf<E, Target = HTMLElement> = E & { target: Target };
+
+interface Props {
+    key?: string | number;
+    style?: Record<string, string | number>;
+    ready?(node: HTMLElement): void;
+    oncancel?(event: Event): void;
+    onchange?(event: EventOf<Event, HTMLInputElement>): void;
+    onclick?(event: EventOf<MouseEvent>): void;
+    oninput?(event: EventOf<Event, HTMLInputElement>): void;
+    onpointerenter?(event: PointerEvent): void;
+    [attribute: string]: any;
+}
+
+/** What `render` stores in the nodes of the document. */
+interface Node {
+    key?: Props["key"];
+    props?: Props;
+    isReady?: boolean;
+}
+
+// ---- Views
+
+interface View {
+    title: string;
+    show(): Child;
+}
+
+/** The state of the view, from the URL. */
+interface Page {
+    ns: string;
+    view: string;
+    parts: string[];
+    params: Strings;
+    query: string;
+}
+
+interface Toast {
+    id?: number;
+    text?: string;
+    isBad?: boolean;
+    link?: string;
+    undo?(): void;
+}
+
+/** The values of a form's inputs, by name. */
+type Form = Record<string, any>;
+
+interface Confirmation {
+    title: string;
+    text?: Child;
+    /** The initial values of the fields. */
+    form?: Form;
+    more?(form: Form): Child;
+    action: string;
+    danger?: boolean;
+    /** A name that the user has to type first. */
+    typed?: string;
+    request?(form: Form): ApiCall;
+    /** Runs in place of `request`. The dialog then shows no command. */
+    run?(form: Form): Promise<unknown>;
+    /** The toast after success. */
+    done?: string;
+}
+
+interface Column<Row> {
+    head: string;
+    /** A share of the table's width, or a CSS length. */
+    width: number | string;
+    /** The narrowest table that shows this column, in pixels. */
+    from?: number;
+    /** Whether cells are aligned at the end. */
+    end?: boolean;
+    /** Whether `sort` puts the highest value first. */
+    descending?: boolean;
+    cell: (row: Row) => Child;
+    /** A second line, on phones only. */
+    small?: (row: Row) => Child;
+    sort?: (row: Row) => string | number;
+}
+
+interface Table<Row> {
+    id: string;
+    rows: (Row & { id?: string; name?: string; gone?: boolean })[];
+    columns: Column<Row>[];
+    /** The key of the selected row. */
+    selected?: string;
+    url?: (row: Row) => string;
+    key?: (row: Row & { id?: string; name?: string }) => string;
+}
+
+interface Listing<Row> extends Partial<Table<Row>> {
+    title: string;
+    source: Source;
+    columns: Column<Row>[];
+    /** The texts in which the filter searches. */
+    words?: (row: Row) => string[];
+    filter: string;
+    tools?: Child;
+    above?: Child;
+    empty?: Child;
+}
+
+type Severity = "good" | "warn" | "bad";
+
+interface Notice {
+    severity: Severity;
+    what: string;
+    why: string;
+    url?: string;
+}
+
+/** A search result. Its `state` has the fields of its kind. */
+type Resource = Omit<Api["FoundResource"], "state"> & { state?: Json };
+
+type KeyRow = Partial<
+    Api["KeyDocument"] & Api["KeyFolder"] & { name: string; value: string }
+>;
+
+interface User {
+    name: string;
+    roles: string[];
+}
+
+interface HolderChange {
+    at: number;
+    token: number;
+    name: string;
+}
+
+// ---- Configuration
+
+type ConfigSet = Api["ListedConfig"];
+type Rollout = Partial<Api["RolloutDocument"]>;
+type Item = Partial<
+    Omit<Api["DraftItemDocument"] & Api["LayeredItem"], "value"> & {
+        name: string;
+        value: Json;
+    }
+>;
+type Items = Record<string, Item>;
+type Patch = { path: string }[];
+
+/** A key of a configuration, before and after a change. */
+interface DiffRow {
+    name: string;
+    was?: Item;
+    now?: Item;
+    change?: boolean;
+    note?: string;
+    /** The layer from which the value is inherited. */
+    from?: string;
+}
+
+/** The data for a tab of a configuration. */
+interface Tab {
+    app: string;
+    env: string;
+    set: ConfigSet;
+    rows: DiffRow[];
+    changes: DiffRow[];
+    draft: Source;
+    chosen?: string;
+}
+
+interface Flag {
+    state: string;
+    variants: Record<string, Json>;
+    defaultVariant: string;
+    targeting?: Json;
+}

@@ -1,0 +1,362 @@
+//! Calls every operation as every kind of caller, and compares the responses with the callers in
+//! the tables of routes and methods.
+//!
+//! Requests have the examples of the API's description as their bodies, and are for resources in
+//! the namespace `default`.
+
+use api::{Callers, methods};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http::Method;
+use http_body_util::BodyExt;
+use model::{AuthCommand, Identity, ROOT};
+use serde_json::{Value, json};
+use testkit::TIMEOUT;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::cluster_version_logs;
+use crate::operations::{self, Operation, callers_of, text_of};
+use crate::support::{Issuer, RestMember, log_in, secured};
+
+/// Scopes of the access token: it may read everything in the namespace, and take part.
+const SCOPES: &str = "locks:acquire elections:acquire sync:acquire config:read kv:read";
+
+/// The key in requests for keys.
+const KEY: &str = "/default/kv/a";
+
+/// A kind of caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CallerKind {
+    /// A user who may write in the namespace, and has opened the session and the lease that
+    /// requests name.
+    Owner,
+    /// A user who may read in the namespace.
+    Reader,
+    /// A user who may write in another namespace.
+    OtherTenant,
+    /// A user who has lost the role since the login.
+    Revoked,
+    /// The subject of an access token with [`SCOPES`].
+    Subject,
+    /// A client without a token.
+    Outsider,
+}
+
+impl CallerKind {
+    /// All kinds but the owner. Callers with more rights come later.
+    const OTHERS: [Self; 5] = [
+        Self::Outsider,
+        Self::OtherTenant,
+        Self::Revoked,
+        Self::Reader,
+        Self::Subject,
+    ];
+
+    fn is_among(self, callers: Callers) -> bool {
+        match self {
+            Self::Owner => callers != Callers::Admins,
+            Self::Subject => callers == Callers::Participants || Self::Reader.is_among(callers),
+            Self::Reader => callers == Callers::Readers || Self::Revoked.is_among(callers),
+            Self::OtherTenant | Self::Revoked => {
+                matches!(callers, Callers::Users | Callers::Everybody)
+            }
+            Self::Outsider => callers == Callers::Everybody,
+        }
+    }
+}
+
+/// A request of this test.
+struct Attempt {
+    operation: String,
+    callers: Callers,
+    /// Whether it deletes resources that other requests need.
+    ends: bool,
+    method: Method,
+    path: String,
+    headers: Vec<(&'static str, String)>,
+    body: Bytes,
+}
+
+/// A member, and the ids that requests need.
+struct Trial {
+    member: RestMember,
+    session: String,
+    /// A lease without keys.
+    lease: String,
+    /// Create revision of [`KEY`], once the key exists.
+    term: String,
+    operations: Vec<Operation>,
+}
+
+impl Trial {
+    /// Every operation of the REST API, as a request of `who`.
+    fn of_rest(&self, who: CallerKind) -> Vec<Attempt> {
+        self.operations
+            .iter()
+            .map(|Operation { method, path, spec }| self.request(who, path, method.clone(), spec))
+            .collect()
+    }
+
+    fn request(&self, who: CallerKind, path: &str, method: Method, operation: &Value) -> Attempt {
+        let id = operation["operationId"].as_str().expect("a name");
+        let callers = callers_of(operation);
+        // Each caller creates a resource of its own, so that the operation always has an effect.
+        let proclaims = id.starts_with("proclaim");
+        let resource = match method {
+            _ if id.starts_with("create") => format!("{who:?}-new"),
+            Method::PUT if !proclaims => format!("{who:?}"),
+            _ => format!("{:?}", CallerKind::Owner),
+        };
+        let mut url = path.to_owned();
+        for parameter in operation["parameters"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(|one| one["in"] == "path")
+        {
+            let name = parameter["name"].as_str().expect("a name");
+            let value = match name {
+                "session" | "id" => self.session.clone(),
+                "name" => resource.clone(),
+                "namespace" => "default".to_owned(),
+                "key" if path.starts_with("/v1/kv/") => KEY.to_owned(),
+                _ => text_of(&parameter["example"]),
+            };
+            url = url.replace(&format!("{{{name}}}"), &value);
+        }
+        if matches!(path, "/v1/kv" | "/v1/watch") {
+            url += "?prefix=/default/kv/";
+        }
+        if path == "/v1/events" {
+            url += "?kind=locks";
+        }
+        let mut headers = Vec::new();
+        if proclaims {
+            headers.push(("if-match", "\"1\"".to_owned()));
+        }
+        let content = operation["requestBody"]["content"]
+            .as_object()
+            .and_then(|content| content.iter().next());
+        let body = content
+            .filter(|_| method != Method::DELETE)
+            .map(|(media_type, content)| {
+                headers.push(("content-type", media_type.clone()));
+                self.example(who, &resource, content)
+            });
+        let ends = method == Method::DELETE;
+        let body = body.unwrap_or_default().into();
+        Attempt {
+            operation: id.to_owned(),
+            callers,
+            ends,
+            method,
+            path: url,
+            headers,
+            body,
+        }
+    }
+
+    /// The example of a body, with the open session and with names of its own.
+    fn example(&self, who: CallerKind, resource: &str, content: &Value) -> String {
+        let name = format!("{who:?}");
+        let mut example = content["example"].clone();
+        if let Some(fields) = example.as_object_mut() {
+            if let Some(locks) = fields.get_mut("locks") {
+                *locks = json!([format!("{resource}-in-set")]);
+            }
+            if let Some(session) = fields.get_mut("session") {
+                *session = json!(self.session);
+            }
+            if let Some(ids) = fields.get_mut("ids") {
+                *ids = json!([self.session]);
+            }
+        }
+        text_of(&example)
+            .replace("10s", "10m")
+            .replace("worker-7", &name)
+            .replace("shop", &name)
+    }
+
+    /// Every gRPC method with a JSON form. All requests have the same fields, and each method
+    /// ignores the fields of other methods.
+    fn of_grpc(&self, who: CallerKind) -> Vec<Attempt> {
+        let attempts = methods::Method::ALL.into_iter().filter_map(|method| {
+            let path = method.json_paths().first()?;
+            let key = STANDARD.encode(KEY);
+            let resource = match method {
+                methods::Method::UserGet => "svc".to_owned(),
+                // There has to be a leader, or the response never begins.
+                methods::Method::Leader | methods::Method::Observe => {
+                    STANDARD.encode("/default/elections/of-Owner")
+                }
+                methods::Method::Campaign => {
+                    STANDARD.encode(format!("/default/elections/of-{who:?}"))
+                }
+                _ => STANDARD.encode(format!("/default/locks/of-{who:?}")),
+            };
+            let body = json!({
+                "key": key, "value": key, "name": resource, "role": "svc", "ID": self.lease,
+                "create_request": {"key": key}, "success": [{"request_put": {"key": key}}],
+                "leader": {"name": resource, "key": key, "rev": self.term},
+            });
+            Some(Attempt {
+                operation: method.to_string(),
+                callers: method.callers(),
+                ends: method == methods::Method::LeaseRevoke,
+                method: Method::POST,
+                path: format!("/v3/{path}"),
+                headers: Vec::new(),
+                body: body.to_string().into(),
+            })
+        });
+        attempts.collect()
+    }
+
+    /// Sends a request. Returns a description of the response if the response is wrong.
+    async fn attempt(&self, who: CallerKind, token: &str, attempt: Attempt) -> Option<String> {
+        let Attempt {
+            operation,
+            callers,
+            method,
+            path,
+            headers,
+            body,
+            ..
+        } = attempt;
+        let mut headers: Vec<_> = headers
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
+            .collect();
+        if who != CallerKind::Outsider {
+            headers.push(("authorization", token));
+        }
+        let before = self.member.handle().revision();
+        let mut connections = JoinSet::new();
+        let response = self
+            .member
+            .client
+            .send(&mut connections, method, &path, &headers, body)
+            .await;
+        let status = response.status().as_u16();
+        let is_grpc = path.starts_with("/v3/");
+        // A stream of the REST API may have no events for a while.
+        let text = if is_grpc || response.headers().contains_key("content-length") {
+            let frame = timeout(TIMEOUT, response.into_body().frame())
+                .await
+                .expect("a response");
+            let data = frame
+                .and_then(|frame| frame.ok()?.into_data().ok())
+                .unwrap_or_default();
+            String::from_utf8_lossy(&data).into_owned()
+        } else {
+            String::new()
+        };
+        let is_refused = if is_grpc {
+            text.contains("permission denied") || text.contains("user name is empty")
+        } else {
+            matches!(status, 401 | 403) || text.contains(r#""state":"not-found""#)
+        };
+        let is_fine = if who.is_among(callers) {
+            !is_refused && (is_grpc || status != 400)
+        } else {
+            // A reader may also get the response that there is nothing to do.
+            let is_idle = status == 204 || (400..500).contains(&status);
+            let is_unchanged = self.member.handle().revision() == before;
+            is_refused || (who.is_among(Callers::Readers) && is_idle && is_unchanged)
+        };
+        (!is_fine)
+            .then(|| format!("{operation} is for {callers:?}, but {who:?} got {status} {text}"))
+    }
+}
+
+/// Token of a user whose role was revoked after the login.
+async fn revoked(member: &RestMember) -> String {
+    let user = "nobody".to_owned();
+    let role = "svc".to_owned();
+    let change = async |command| {
+        let root = Identity::of_user(ROOT.to_owned(), member.handle().auth().current().revision());
+        member
+            .handle()
+            .auth()
+            .change(root, command)
+            .await
+            .expect("root may");
+    };
+    change(AuthCommand::UserGrantRole {
+        user: user.clone(),
+        role: role.clone(),
+    })
+    .await;
+    let token = log_in(member, &user).await;
+    change(AuthCommand::UserRevokeRole { user, role }).await;
+    token
+}
+
+#[tokio::test]
+async fn every_operation_is_for_the_callers_that_it_names() {
+    let issuer = Issuer::of("default");
+    let member = secured(issuer.access_tokens()).await;
+    let revoked = revoked(&member).await;
+    let owner = log_in(&member, "svc").await;
+    let client = member.client;
+    let request = async |method, path: &str, document: &'static str| {
+        let headers = [
+            ("authorization", owner.as_str()),
+            ("content-type", "application/json"),
+        ];
+        client.send_request(method, path, &headers, document).await
+    };
+    let session = text_of(
+        &request(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#)
+            .await
+            .expect(201)["id"],
+    );
+    let lease = text_of(
+        &request(Method::POST, "/v3/lease/grant", r#"{"TTL":600}"#)
+            .await
+            .expect(200)["ID"],
+    );
+    let mut operations = operations::all(client).await;
+    // The order of `/docs` would close the session before the claims that need it are released.
+    operations
+        .sort_by_cached_key(|operation| (operation.path.clone(), operation.method.to_string()));
+    let mut trial = Trial {
+        member,
+        session,
+        lease,
+        term: "1".to_owned(),
+        operations,
+    };
+
+    let all = |trial: &Trial, who| {
+        [trial.of_rest(who), trial.of_grpc(who)]
+            .into_iter()
+            .flatten()
+    };
+    let mut wrong = Vec::new();
+    for attempt in all(&trial, CallerKind::Owner).filter(|attempt| !attempt.ends) {
+        wrong.extend(trial.attempt(CallerKind::Owner, &owner, attempt).await);
+    }
+    let written = request(Method::GET, &format!("/v1/kv/{KEY}"), "").await;
+    trial.term = written.header("etag").trim_matches('"').to_owned();
+    for who in CallerKind::OTHERS {
+        let token = match who {
+            CallerKind::Owner | CallerKind::Outsider => String::new(),
+            CallerKind::OtherTenant => log_in(&trial.member, "alice").await,
+            CallerKind::Revoked => revoked.clone(),
+            CallerKind::Reader => log_in(&trial.member, "reader").await,
+            CallerKind::Subject => issuer.token("other", SCOPES),
+        };
+        for attempt in all(&trial, who) {
+            wrong.extend(trial.attempt(who, &token, attempt).await);
+        }
+    }
+    for attempt in all(&trial, CallerKind::Owner).filter(|attempt| attempt.ends) {
+        wrong.extend(trial.attempt(CallerKind::Owner, &owner, attempt).await);
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    let data = trial.member.stop().await;
+    cluster_version_logs::keep(&data.path().join("member/wal"));
+}

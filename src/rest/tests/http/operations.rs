@@ -1,0 +1,69 @@
+//! The operations of the OpenAPI document that a member serves, for tests that call all of them.
+
+use api::Callers;
+use http::Method;
+use serde_json::Value;
+
+use crate::support::Client;
+
+/// An operation of the REST API.
+pub(crate) struct Operation {
+    pub(crate) method: Method,
+    /// The path with its server, such as `/v1/locks/{name}`.
+    pub(crate) path: String,
+    /// Its entry in the document.
+    pub(crate) spec: Value,
+}
+
+/// All operations in the order of `/docs`: by group, and then as in the document.
+pub(crate) async fn all(client: Client) -> Vec<Operation> {
+    let response = client.get("/openapi.json").await;
+    let api = response.expect(200);
+    let mut operations = Vec::new();
+    for (path, item) in api["paths"].as_object().expect("paths") {
+        let servers = item.get("servers").unwrap_or(&api["servers"]);
+        let server = text_of(&servers[0]["url"]);
+        for (method, spec) in item.as_object().expect("operations") {
+            if spec["operationId"].is_string() {
+                operations.push(Operation {
+                    method: method.to_ascii_uppercase().parse().expect("a method"),
+                    path: format!("{}{path}", server.trim_end_matches('/')),
+                    spec: spec.clone(),
+                });
+            }
+        }
+    }
+    // The parsed document has lost the order of the text.
+    let text = String::from_utf8_lossy(&response.body);
+    let groups = api["tags"].as_array().expect("groups");
+    operations.sort_by_cached_key(|Operation { spec, .. }| {
+        let group = groups
+            .iter()
+            .position(|group| group["name"] == spec["tags"][0]);
+        let offset = text.find(&format!("\"operationId\": {}", spec["operationId"]));
+        (group.expect("a described group"), offset.expect("an id"))
+    });
+    operations
+}
+
+/// The callers that the entry of an operation names.
+pub(crate) fn callers_of(spec: &Value) -> Callers {
+    match spec["x-callers"].as_str().expect("callers") {
+        "Everybody" => Callers::Everybody,
+        "Users" => Callers::Users,
+        "Readers" => Callers::Readers,
+        "Participants" => Callers::Participants,
+        "Writers" => Callers::Writers,
+        "Publishers" => Callers::Publishers,
+        "Owners" => Callers::Owners,
+        "Admins" => Callers::Admins,
+        unknown => panic!("unknown callers: {unknown}"),
+    }
+}
+
+/// A string without its quotes, or any other value as JSON.
+pub(crate) fn text_of(value: &Value) -> String {
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
+}
