@@ -115,7 +115,7 @@ async fn an_open_http2_connection_may_rest() {
 async fn ping(stream: &mut TcpStream) {
     stream.write_all(PING).await.expect("a ping");
     let mut received = Vec::new();
-    while !received.ends_with(PONG) {
+    while !received.windows(PONG.len()).any(|frame| frame == PONG) {
         let read = tokio::time::timeout(TIMEOUT, stream.read_buf(&mut received))
             .await
             .expect("bytes in time");
@@ -241,7 +241,7 @@ async fn receive_until(
     }
 }
 
-/// Whether an HTTP/1 request is answered. The connection stays open.
+/// Whether an HTTP/1 request is served. The connection stays open.
 async fn is_served(stream: &mut TcpStream) -> bool {
     if stream
         .write_all(b"GET /version HTTP/1.1\r\nhost: member\r\n\r\n")
