@@ -11,6 +11,7 @@ const OF_OTHERS: &[&str] = &[
     "--cfg",
     "--locked",
     "--manifest-path",
+    "--nocapture",
     "--package",
     "--path",
     "--release",
@@ -47,6 +48,8 @@ const OF_OTHERS: &[&str] = &[
     "--from-literal",
     "--replicas",
     "--wait",
+    // the child process that checks schemas; the help does not list it
+    "--schema-check",
     // cluster.sh
     "--binary",
     "--dir",
@@ -61,6 +64,8 @@ const VARIABLES_OF_OTHERS: &[&str] = &[
     "ETCD_LOCK_REV",
     "ETCD_WATCH_KEY",
     "ETCD_WATCH_VALUE",
+    // the simulation
+    "QUORATE_SIM_SEED",
 ];
 
 #[test]
@@ -215,7 +220,9 @@ fn files() -> Vec<PathBuf> {
         for entry in std::fs::read_dir(&folder).expect("a folder") {
             let path = entry.expect("an entry").path();
             let makes_release = folder.ends_with("deploy")
-                && path.extension().is_some_and(|extension| extension == "sh");
+                && path
+                    .extension()
+                    .is_some_and(|extension| extension == "sh" || extension == "py");
             let is_picture = path.extension().is_some_and(|extension| extension == "png");
             if path.is_dir() {
                 folders.push(path);
